@@ -38,7 +38,7 @@ func keepUnknownOfSiblings[T any](siblings []request.Sibling, updated []byte) ([
 func keepUnknown[T any](stored, updated []byte) ([]byte, error) {
 	t := indirect(reflect.TypeFor[T]())
 	if t.Kind() == reflect.Struct && t != reflect.TypeFor[time.Time]() && implements[json.Unmarshaler](t) {
-		return nil, fmt.Errorf("%w: KeepUnknown cannot tell which fields %v has; move its UnmarshalJSON to the type of a field", request.ErrBadParam, t)
+		return nil, fmt.Errorf("%w: KeepUnknown cannot determine the fields of %v, which implements json.Unmarshaler; move UnmarshalJSON to the type of a field", request.ErrBadParam, t)
 	}
 	if isNull(updated) || !hasUnknownFields[T](stored) {
 		return updated, nil
@@ -70,7 +70,7 @@ func keepUnknown[T any](stored, updated []byte) ([]byte, error) {
 			continue
 		}
 
-		// T lacks a field within it. After a change, we cannot tell which element such a field belongs to.
+		// T lacks a field within it. After a change, such a field can no longer be matched to its element.
 		name = encodedName(name, before, after)
 		if bytes.Equal(before[name], after[name]) {
 			kept[name] = content
