@@ -47,7 +47,8 @@ func (wp *Path) canJoinUnit(w *Operation) bool {
 	return isWorthwhile && p.State.Format >= formatlevel.Units && wp.FitsUnit(w, p.State)
 }
 
-// commitInUnit is commitInGroup for a put that can join a unit.
+// commitInUnit is commitInGroup for a put that can join a unit. A put runs alone if no other is in progress, and the
+// puts of one key form a group instead.
 func (q *quorumWrite) commitInUnit(ctx context.Context, w *Operation) (request.Receipt, error) {
 	queue := &q.writes.unitQueue
 	defer queue.puts.Add(-1)
