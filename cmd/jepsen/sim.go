@@ -134,9 +134,21 @@ func (a *app) printJudged(t simulate.Tally) error {
 		return fmt.Sprintf("%d (%.1f%%)", count, 100*float64(count)/float64(max(total, 1)))
 	}
 
-	var judged, exempt, text strings.Builder
+	var judged, exempt, requests, text strings.Builder
 	for _, name := range sortedKeys(t.Stats) {
+		// The checkers of availability count attempts or calls instead of operations, and those that have failed.
 		stats := t.Stats[name]
+		if total := stats["requests"]; total > 0 {
+			fmt.Fprintf(&requests, "%s\tall\t%d\t%s\n", name, total, share(stats["failed requests"], total))
+			for _, stat := range sortedKeys(stats) {
+				if stat == "judged" || strings.HasPrefix(stat, "exempt: ") {
+					fmt.Fprintf(&requests, "%s\t%s\t%s\t%d\n", name, stat, share(stats[stat], total), stats["failed "+stat])
+				}
+			}
+			fmt.Fprintf(&requests, "%s\tjudged, of those during faults\t%s\t\n", name, share(stats["judged during faults"], stats["requests during faults"]))
+			continue
+		}
+
 		if stats["judged"] > 0 {
 			fmt.Fprintf(&judged, "%s\t%s\t%s\n", name, share(stats["judged"], t.Operations), share(stats["judged during faults"], t.Operations))
 		}
@@ -154,6 +166,7 @@ func (a *app) printJudged(t simulate.Tally) error {
 	}
 	fmt.Fprintf(&text, "\nchecker\texemption\toperations\n%s", &exempt)
 	fmt.Fprintf(&text, "\nchecker\toperations judged\tduring faults\n%s", &judged)
+	fmt.Fprintf(&text, "\nchecker\tclass\tattempts or calls\tfailed\n%s", &requests)
 	fmt.Fprintf(&text, "\nacknowledged writes checked for their order: %s\n", share(order["ordered writes"], order["acknowledged writes"]))
 
 	w := tabwriter.NewWriter(a.std.out, 0, 0, 2, ' ', 0)

@@ -155,6 +155,19 @@ func (n *Node) probeReady(ctx context.Context) error {
 func (n *Node) Client(o client.Options) (*client.Client, error) {
 	o.URLs = []string{n.URL}
 	o.Pinned = true
+	return n.newClient(o)
+}
+
+// Client is like Node.Client, but the client chooses among all nodes. Unless they run on loopback, o.HTTP must reach each.
+func (c *Cluster) Client(o client.Options) (*client.Client, error) {
+	o.URLs = nil
+	for _, n := range c.nodes {
+		o.URLs = append(o.URLs, n.URL)
+	}
+	return c.nodes[0].newClient(o)
+}
+
+func (n *Node) newClient(o client.Options) (*client.Client, error) {
 	if o.HTTP == nil {
 		o.HTTP = n.http
 	}

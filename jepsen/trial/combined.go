@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
@@ -22,6 +23,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/nemesis"
 	"github.com/hengedb/henge/jepsen/workload"
+	"github.com/hengedb/henge/storage"
 )
 
 // This file runs the workloads and the model of the combined simulation on real processes.
@@ -40,6 +42,7 @@ func (o *Options) featureConfig() features.Config {
 	c := features.Config{
 		Seed: o.Seed, Length: o.Length, Speedup: 2, DropAt: o.Length / 4, CreateAt: o.Length / 10,
 		BackupDir: filepath.Join(o.Dir, "backup"), IsRemote: true,
+		Inspect: func(features.Node) (*henge.Node, *storage.Store) { return nil, nil },
 		Enabled: map[string]bool{
 			features.WithTTLs: true, features.WithFieldTTLs: true, features.WithLargeValues: true, features.WithStrict: true,
 			features.WithHTTP: true, features.WithProxy: true, features.WithLinearizable: o.Workload == combinedLinearizableWorkload,
@@ -48,7 +51,6 @@ func (o *Options) featureConfig() features.Config {
 	for _, f := range features.All() {
 		c.Enabled[f.Name] = f.Name != "setting changes" // the model would have to assume the weakest quorums throughout
 	}
-	c.Enabled[features.Indexes] = false // it reads the stores of the nodes
 
 	// The cost of checking a key grows with the cube of its operations, so a longer run has more keys.
 	c.DrawSettings(draw.NewRand(o.Seed, "config"))
@@ -94,15 +96,12 @@ const stepDuration = 2 * time.Second
 // checkFeatures adds the operations of the features and the model's verdicts to a run.
 func (t *testRun) checkFeatures(r *evidence.Run) {
 	options := model.Options{
-		Nodes: t.opts.Nodes, Spares: 1, Replicas: 3, MaxLeaving: 1, MayFailOver: true, Linearizable: t.features.Enabled[features.WithLinearizable],
+		Nodes: t.opts.Nodes, Spares: 1, Replicas: 3, MayFailOver: true, Linearizable: t.features.Enabled[features.WithLinearizable],
 	}
 	for _, f := range r.Faults {
 		kinds := modelKinds[nemesis.Kind(f.Kind)]
 		if kinds == nil {
 			kinds = []string{f.Kind}
-		}
-		if f.Kind == string(nemesis.Swap) {
-			options.Removals = append(options.Removals, f.From)
 		}
 
 		f.To += stepDuration
@@ -141,12 +140,17 @@ func (c featureCluster) Members() (members []features.Node) {
 	return members
 }
 
-// Dial implements features.Cluster. A node can be reached only from its own network namespace.
+// Dial implements features.Cluster.
 func (c featureCluster) Dial(ctx context.Context, address string) (net.Conn, error) {
-	network := c.run.testbed.network
-	for i := range c.run.testbed.remotes {
+	return c.run.dial(ctx, "tcp", address)
+}
+
+// dial connects to a node from its own network namespace, outside of which it cannot be reached.
+func (t *testRun) dial(ctx context.Context, protocol, address string) (net.Conn, error) {
+	network := t.testbed.network
+	for i := range t.testbed.remotes {
 		if address == network.Address(i, cluster.HTTP) || address == network.Address(i, cluster.Redis) {
-			return network.Dial(ctx, i, "tcp", address)
+			return network.Dial(ctx, i, protocol, address)
 		}
 	}
 	return nil, fmt.Errorf("dial %s: no node of this run has that address", address)

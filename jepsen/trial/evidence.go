@@ -35,9 +35,15 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 		return evidence.Run{}, err
 	}
 
-	h := t.world.History.History()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	faults := faultIntervals(t.steps, t.healedAt)
+	m := t.availabilityModel(faults)
+	h := m.RestrictSides(t.world.History.History())
+	if t.healedAt > 0 { // or else the run was aborted, and its calls canceled
+		atEnd = append(atEnd, m.CheckLiveness(t.calls))
+	}
+
 	r := evidence.Run{
 		Name: fmt.Sprintf("real processes, workload %s, nemeses %s, seed %d", t.opts.Workload, strings.Join(t.opts.Nemeses, ","), t.opts.Seed),
 		Seed: t.opts.Seed, Replay: t.replayCommand(), Nodes: nodeNames(t.opts.Nodes + 1), Need: quorumSize,
@@ -48,8 +54,8 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 			"workload": fmt.Sprintf("%d clients on %d keys for %v: %s", t.load.Clients, t.load.Keys, t.opts.Length, WorkloadWords(t.opts.Workload)),
 		},
 		Skipped: skipped, Report: append(checker.Check(h, quorumSize), atEnd...),
-		Faults: faultIntervals(t.steps, t.healedAt), Events: t.events, Counters: t.finalMetrics, Series: t.hintSeries, Dumps: t.dumps,
-		History: h, Plan: raw.Bytes(), Logs: make(map[string][]byte),
+		Faults: faults, Events: t.events, Counters: t.finalMetrics, Series: t.hintSeries, Dumps: t.dumps,
+		History: h, Plan: raw.Bytes(), Logs: map[string][]byte{"callers": t.callLog.Bytes()},
 	}
 	if t.features != nil {
 		t.checkFeatures(&r)

@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/cluster"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -36,9 +39,13 @@ const (
 // probably been paused too, so failed requests must not count against availability.
 func (t *testRun) detectStalls(ctx context.Context) {
 	for last := time.Now(); sleep(ctx, stallProbeInterval); last = time.Now() {
-		if time.Since(last) > stallProbeInterval+stallThreshold {
+		stall := time.Since(last) - stallProbeInterval
+		if stall > stallThreshold {
 			t.testbed.field.Stalled()
 			t.world.Saw("the machine stalled", 1)
+		}
+		if stall > model.MaxResponseTime {
+			t.hostStalls = append(t.hostStalls, evidence.Fault{Kind: model.HostStallFault, From: t.world.Now() - stall, To: t.world.Now()})
 		}
 	}
 }
@@ -50,11 +57,7 @@ const formatLevelTimeout = 30 * time.Second
 func (t *testRun) checkFormatLevel(ctx context.Context) checker.Result {
 	r := checker.Result{Checker: "level", Valid: checker.Valid, Stats: map[string]int{}}
 	for _, n := range t.testbed.field.Members() {
-		var s request.Status
-		var err error
-		for began := time.Now(); s.Level < ring.Level && time.Since(began) < formatLevelTimeout && sleep(ctx, time.Second); {
-			s, err = n.Status(ctx)
-		}
+		s, err := awaitFormatLevel(ctx, n)
 		r.Stats[n.Name] = s.Level
 		if s.Level < ring.Level {
 			r.Valid = checker.Invalid
@@ -62,6 +65,14 @@ func (t *testRun) checkFormatLevel(ctx context.Context) checker.Result {
 		}
 	}
 	return r
+}
+
+// awaitFormatLevel returns a node's status once it has this version's format level, or after formatLevelTimeout.
+func awaitFormatLevel(ctx context.Context, n *cluster.Node) (s request.Status, err error) {
+	for began := time.Now(); s.Level < ring.Level && time.Since(began) < formatLevelTimeout && sleep(ctx, time.Second); {
+		s, err = n.Status(ctx)
+	}
+	return s, err
 }
 
 // waitForHints waits up to drainTimeout for all hints to be delivered, and returns the final hint count of each member.

@@ -3,6 +3,7 @@
 package trial
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/nemesis"
 	"github.com/hengedb/henge/jepsen/workload"
 	"github.com/hengedb/henge/storage/clock"
@@ -34,6 +36,13 @@ type testRun struct {
 	world    *workload.World
 	load     workload.Options
 	features *features.Workload // nil unless Options.isCombined
+
+	// Each of these has one writer, and is read after the run.
+	hasCallers bool
+	calls      []*model.Call
+	callLog    bytes.Buffer
+	views      []*model.View
+	hostStalls []evidence.Fault
 
 	initialMetrics, finalMetrics map[string]evidence.Counts // by node
 
@@ -91,6 +100,12 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 
 	if t.load.Linearizable {
 		if err := t.prepareLinearizable(ctx, plan); err != nil {
+			return evidence.Run{}, err
+		}
+	}
+
+	if o.Old == "" {
+		if err := t.prepareCallers(ctx); err != nil {
 			return evidence.Run{}, err
 		}
 	}
@@ -165,6 +180,8 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 
 	served := make(chan error, 1)
 	tasks.Go(func() { served <- t.world.Serve(ctx, load, t.load) })
+	called := make(chan error, 1)
+	tasks.Go(func() { called <- t.runCallers(ctx, load) })
 	var locks checker.Report
 	if t.opts.Workload == "locks" {
 		locks = make(checker.Report, 1)
@@ -174,7 +191,7 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 	// Recovery starts only when the fault in progress and the requests in flight have completed.
 	<-load.Done()
 	<-applied
-	if err := errors.Join(err, <-served, nemesisErr, context.Cause(ctx)); err != nil {
+	if err := errors.Join(err, <-served, <-called, nemesisErr, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
 	report, err := t.recoverAndCheck(ctx)

@@ -39,8 +39,6 @@ type labNode struct {
 	cluster *labCluster
 }
 
-func (n labNode) Side() int { return n.cluster.lab.Side(n.Node) }
-
 func (n labNode) Process() features.Process {
 	if p := n.Node.Process(); p != nil {
 		return labProcess{p, n.cluster}

@@ -42,6 +42,8 @@ const (
 	runLength = 40 * time.Second
 	// distanceDelay is how long nodes take to measure a route that has become longer.
 	distanceDelay = 20 * time.Second
+	// maxRoundTrip is the longest between regions.
+	maxRoundTrip = 80 * time.Millisecond
 	// minGrace is the shortest grace period that an operator can set.
 	minGrace = time.Minute
 	// maxNodes bounds the members and spares together, and with them the cost of a seed. A preset with that many members
@@ -58,6 +60,9 @@ type config struct {
 	drawnFaults []drawnFault
 	lostMachine string // see planner.loseMachine
 
+	minRoundTrip time.Duration // between regions
+	callsEnd     time.Duration // when the callers that retry stop, if later than the other clients
+
 	causal *lab.Workload // see runCausalClients; nil except in some presets
 }
 
@@ -71,7 +76,7 @@ func drawConfig(seed uint64, forced preset) config { return drawShapedConfig(see
 
 func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	r := draw.NewRand(seed, "config")
-	c := config{Config: features.Config{Seed: seed, Enabled: make(map[string]bool), Length: runLength}}
+	c := config{Config: features.Config{Seed: seed, Enabled: make(map[string]bool), Length: runLength}, minRoundTrip: 5 * time.Millisecond}
 
 	// Each name has its own generator, so that a new feature does not change which others a seed uses.
 	chances := maps.Clone(traitChances)
@@ -90,6 +95,8 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	for name, chance := range chances {
 		c.Enabled[name] = draw.NewRand(seed, name).Float64() < chance
 	}
+	c.Enabled[withCallers] = forced == nil
+	c.Enabled[withLastingFaults] = forced == nil && draw.NewRand(seed, withLastingFaults).Float64() < lastingFaultsChance
 	maps.Copy(c.Enabled, forced)
 	cluster = c.drawAutoManage(cluster, forced)
 	c.Enabled[withGC] = c.Enabled[withGC] || c.Enabled[withLateChange]

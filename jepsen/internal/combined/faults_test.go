@@ -99,6 +99,9 @@ func (c *config) drawPlan(r *rand.Rand) {
 	if c.Enabled[withAutoManage] {
 		p.loseMachine()
 	}
+	if c.Enabled[withLastingFaults] {
+		p.healOneQuorum()
+	}
 
 	c.options.Spares = p.named - c.options.Nodes
 	c.plan = c.plan.With(nil)

@@ -18,8 +18,9 @@ const repositoryRoot = "../../.."
 // Every guarantee that jepsen/README.md lists from the manual names a checker or a test, and only ones that exist.
 func TestManual_GuaranteesNameCheckers(t *testing.T) {
 	known := declaredTests(t)
-	_, report := model.New(&model.Recorder{}, model.Options{}).Check(nil)
-	for _, result := range report {
+	m := model.New(&model.Recorder{}, model.Options{})
+	_, report := m.Check(nil)
+	for _, result := range append(report, m.CheckLiveness(nil)) {
 		known[result.Checker] = true
 	}
 	known[checker.Ordered(nil, nil, false).Checker] = true // only the other simulations run it

@@ -20,6 +20,7 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/callers"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/features"
@@ -43,6 +44,7 @@ type simulation struct {
 	convergedAt time.Duration
 	tasks       sync.WaitGroup // the causal clients, and the trackers of layout changes
 	quiescence  checker.Report
+	calls       []*model.Call
 
 	mu       sync.Mutex       // guards the fields below
 	changes  []evidence.Fault // see model.Options
@@ -94,7 +96,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	m := model.New(&s.Recorder, s.modelOptions(out.Faults))
 	out.History, out.Report = m.Check(l.History.History())
 	if runErr == nil {
-		out.Report = append(out.Report, checker.Converged(dumps, nil))
+		out.Report = append(out.Report, checker.Converged(dumps, nil), m.CheckLiveness(s.calls))
 	}
 	if c.causal != nil {
 		out.Report = model.MergeResults(out.Report, "causal ", append(m.CheckCausal(l.History.History()), s.quiescence...)...)
@@ -148,6 +150,9 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	s.startsAt = s.Now()
 	s.tasks.Go(func() { s.inspector.sampleViews(s.recovered, s.lab) })
 	s.workload.Start()
+	if s.Enabled[withCallers] {
+		s.tasks.Go(func() { s.runCallers(log) })
+	}
 	if s.Enabled[features.WithUpgrade] {
 		s.tasks.Go(s.upgrade)
 	}
@@ -225,11 +230,14 @@ func (s *simulation) setUp() error {
 		}
 		return settings, nil
 	})
+	if s.Enabled[withCallers] {
+		err = errors.Join(err, callers.CreateBuckets(s.ctx, first))
+	}
 	err = errors.Join(err, s.workload.CreateBuckets())
 
 	if s.Enabled[withDistance] {
 		r, names, regions := draw.NewRand(s.Seed, "distances"), s.lab.Names(), max(2, s.options.Zones)
-		s.roundTrip = draw.Between(r, 5*time.Millisecond, 80*time.Millisecond)
+		s.roundTrip = draw.Between(r, s.minRoundTrip, maxRoundTrip)
 		for i, a := range names {
 			for j, b := range names {
 				if i%regions != j%regions {
@@ -269,7 +277,7 @@ func (s *simulation) applyPlan() error {
 		if err := s.lab.Do(s.ctx, step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
-		if step.Do == lab.FaultSplit && !s.Enabled[withFlapping] {
+		if step.Do == lab.FaultSplit && !s.Enabled[withFlapping] && step.At <= runLength {
 			// No node has noticed the partition yet, so these puts must find the live nodes within their timeout.
 			s.workload.BurstPuts(r)
 

@@ -101,7 +101,8 @@ func restoreBackups(w *Workload, r *rand.Rand) {
 
 			w.pause(time.Second) // until every node has the bucket
 			w.readFinally(r, target, bucket, func(o *model.Operation) {
-				o.Feature, o.IsFinal, o.Side = "backups", point.backup == last, 0
+				o.Feature = "backups"
+				o.IsFinal = point.backup == last
 				o.AsOf, o.Began, o.Ended = o.Ended, point.backup.Began, point.backup.Ended
 				o.Shown = slices.Clone(o.Shown)
 				for i := range o.Shown {

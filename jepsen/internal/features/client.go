@@ -30,25 +30,35 @@ func (w *Workload) createClients() (err error) {
 		MaxIdleConnsPerHost: w.Keys,
 	}
 
-	var mu sync.Mutex // guards r
-	r := draw.NewRand(w.Seed, "Go client")
-	options := client.Options{HTTP: &http.Client{Transport: proxy{w}}, Rand: func() uint64 {
-		mu.Lock()
-		defer mu.Unlock()
-		return r.Uint64()
-	}}
-
 	w.plainClients = make(map[Node]*client.Client)
 	for _, n := range w.cluster.Nodes() {
-		w.plainClients[n], err = client.New(client.Options{
-			URLs: []string{n.URL()}, Pinned: true, Attempts: 1, Timeout: plainTimeout, HTTP: options.HTTP, Rand: options.Rand,
-		})
+		w.plainClients[n], err = w.newClient(n.Name(), client.Options{URLs: []string{n.URL()}, Pinned: true, Attempts: 1, Timeout: plainTimeout})
 		if err != nil {
 			return err
 		}
-		options.URLs = append(options.URLs, n.URL())
 	}
 
-	w.goClient, err = client.New(options)
+	w.goClient, err = w.NewClient("Go client")
 	return err
+}
+
+// NewClient returns a Go client that knows all nodes. The name selects its random numbers.
+func (w *Workload) NewClient(name string) (*client.Client, error) {
+	var options client.Options
+	for _, n := range w.cluster.Nodes() {
+		options.URLs = append(options.URLs, n.URL())
+	}
+	return w.newClient(name, options)
+}
+
+func (w *Workload) newClient(name string, options client.Options) (*client.Client, error) {
+	var mu sync.Mutex // guards r
+	r := draw.NewRand(w.Seed, name)
+	options.Rand = func() uint64 {
+		mu.Lock()
+		defer mu.Unlock()
+		return r.Uint64()
+	}
+	options.HTTP = &http.Client{Transport: proxy{w}}
+	return client.New(options)
 }

@@ -30,8 +30,6 @@ type Node interface {
 	RedisAddr() string
 	// Serving reports whether clients should use the node.
 	Serving() bool
-	// Side returns the value for history.Op.Side.
-	Side() int
 	// Process returns the running process, or nil if the node is down. If it returns another value after a request, the
 	// response came from a killed process, and is discarded.
 	Process() Process
@@ -47,6 +45,10 @@ type Process interface {
 	SetBucket(ctx context.Context, name string, change henge.BucketChange) (henge.BucketProperties, error)
 	DropBucket(ctx context.Context, name string) error
 	ChangeSettings(ctx context.Context, change wire.SettingsChange) error
+
+	CreateIndex(ctx context.Context, bucket, name string, fields ...string) (henge.Index, error)
+	EnsureIndex(ctx context.Context, bucket, name string, fields ...string) error
+	DropIndex(ctx context.Context, bucket, name string) error
 
 	// Backups returns the source of a backup, or the target of a restore.
 	Backups() backup.Cluster

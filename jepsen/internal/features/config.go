@@ -50,7 +50,7 @@ type Config struct {
 	DropAt    time.Duration // when the feature "bucket drops" acts, from the start of the load
 	CreateAt  time.Duration // likewise for "new bucket"
 
-	// Inspect returns the process of a simulated node and its store. The process is nil if the node is down.
+	// Inspect returns the process of a simulated node and its store. The process is nil if the node is down or remote.
 	Inspect func(Node) (*henge.Node, *storage.Store)
 
 	// Set by DrawSettings.

@@ -22,7 +22,7 @@ import (
 )
 
 // Indexes is the name of the feature that creates, queries and drops secondary indexes on the buckets of the other
-// features, whose plain values are then JSON. It needs Config.Inspect.
+// features, whose plain values are then JSON.
 const Indexes = "indexes"
 
 // QueriedBeforeHandoff is the event without which a run would pass even if queries did not confirm their rows.
@@ -123,16 +123,10 @@ func (w *Workload) isLevel8(index indexName) (isLevel8, isKnown bool) {
 }
 
 // administerIndex runs a command on a random node.
-func (w *Workload) administerIndex(r *rand.Rand, index indexName, command func(context.Context, *henge.Node) error) error {
+func (w *Workload) administerIndex(r *rand.Rand, index indexName, command func(context.Context, Process) error) error {
 	c := w.newSession(r, Indexes, w.DrawNode(r), index.bucket, "")
 	o := c.start(history.Admin, "")
-	err := c.administer(func(ctx context.Context, _ Process) error {
-		process, _ := w.Inspect(c.node)
-		if process == nil {
-			return errNodeDown
-		}
-		return command(ctx, process)
-	})
+	err := c.administer(command)
 	c.finish(o, err)
 	return err
 }
@@ -148,7 +142,7 @@ func manageIndexes(w *Workload, r *rand.Rand) {
 			if w.load.Err() != nil || w.indexTimes.get(index) > 0 && !w.Enabled["bucket drops"] {
 				continue
 			}
-			err := w.administerIndex(r, index, func(ctx context.Context, n *henge.Node) error {
+			err := w.administerIndex(r, index, func(ctx context.Context, n Process) error {
 				_, err := n.CreateIndex(ctx, index.bucket, index.name, model.IndexFields[index.name]...)
 				return err
 			})
@@ -164,7 +158,7 @@ func manageIndexes(w *Workload, r *rand.Rand) {
 			}
 			wasDropped[index] = true
 			w.indexTimes.set(index, 0)
-			_ = w.administerIndex(r, index, func(ctx context.Context, n *henge.Node) error { return n.DropIndex(ctx, index.bucket, index.name) })
+			_ = w.administerIndex(r, index, func(ctx context.Context, n Process) error { return n.DropIndex(ctx, index.bucket, index.name) })
 		}
 	}
 }
@@ -351,7 +345,7 @@ func (c *session) readCopies() map[string][]*model.Operation {
 // checkIndexesFinally queries all of each index, and then has every node compare its entries with its objects.
 func checkIndexesFinally(w *Workload, r *rand.Rand) {
 	for _, index := range w.wantedIndexes() {
-		err := w.administerIndex(r, index, func(ctx context.Context, n *henge.Node) error {
+		err := w.administerIndex(r, index, func(ctx context.Context, n Process) error {
 			return n.EnsureIndex(ctx, index.bucket, index.name, model.IndexFields[index.name]...)
 		})
 		if err != nil {
@@ -363,6 +357,9 @@ func checkIndexesFinally(w *Workload, r *rand.Rand) {
 		c.query(&model.Query{Index: index.name}, henge.ScanOptions{Timeout: finalReadTimeout}).IsFinal = true
 	}
 
+	if w.IsRemote { // only the library has this check
+		return
+	}
 	for _, n := range w.cluster.Members() {
 		process, _ := w.Inspect(n)
 		if missing, err := process.CheckIndexes(w.ctx); missing > 0 || err != nil {

@@ -66,6 +66,12 @@ func (w *Workload) think(d time.Duration) bool {
 	return sleep(w.load, d)
 }
 
+// IsQuiet reports whether the load is in a quiet period.
+func (w *Workload) IsQuiet() bool {
+	now := w.Now() - w.startsAt
+	return slices.ContainsFunc(w.quietPeriods, func(p quietPeriod) bool { return p.from <= now && now < p.from+p.length })
+}
+
 // burstSize is the number of actions in a burst.
 const burstSize = 8
 

@@ -36,7 +36,7 @@ func readNearCache(c *session) {
 func (c *session) readCached() *model.Operation {
 	c.route = viaProcess
 	o := c.start(history.Get, c.key)
-	o.IsCache, o.Side = true, 0
+	o.IsCache = true
 
 	var value henge.Value
 	err := c.call(func(n Process) (err error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -80,7 +81,7 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 		isSlowEdit := dependsOnRead && (mayBeStored || isSlow)
 		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete && !isSlowEdit
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
-		o.Outcome, o.Side = history.Info, 0
+		o.Outcome = history.Info
 	}
 }
 
@@ -111,12 +112,19 @@ func (c *session) recordRequest(o *model.Operation, err error) {
 		err = cmp.Or(callErr.Tries[len(callErr.Tries)-1].Err, err)
 	}
 	if err != nil {
-		r.Code, r.Detail = request.CodeOf(err), err.Error()
-	}
-	if errors.Is(err, henge.ErrNoReplica) { // it may also match ErrNotFound
-		r.Code = request.CodeOf(henge.ErrNoReplica)
+		r.Code, r.Detail = codeOf(err), err.Error()
 	}
 	o.Requests = append(o.Requests, r)
+}
+
+// codeOf is like request.CodeOf, but also classifies Redis replies, which have only an error's text.
+func codeOf(err error) string {
+	for _, sentinel := range []error{henge.ErrNoReplica, henge.ErrWriteConflict, henge.ErrContextRequired, henge.ErrNoBucket} {
+		if errors.Is(err, sentinel) || strings.Contains(err.Error(), sentinel.Error()) {
+			return request.CodeOf(sentinel)
+		}
+	}
+	return request.CodeOf(err)
 }
 
 func atLeastMajority(count henge.Count) henge.Count {

@@ -88,13 +88,10 @@ func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
 
 // start records the invocation of an operation.
 func (c *session) start(f history.F, key string) *model.Operation {
-	o := &model.Operation{Feature: c.feature, F: f, Bucket: c.bucket, Key: key, Node: c.node.Name(), Side: c.node.Side()}
+	o := &model.Operation{Feature: c.feature, F: f, Bucket: c.bucket, Key: key, Node: c.node.Name()}
 	o.LacksDeadline = c.route == viaPlainHTTP || c.route == viaProcess && c.IsRemote
 	if c.route == viaGoClient {
 		o.Node = model.AnyNode
-	}
-	if c.route != viaProcess {
-		o.Side = 0 // faults between client and node can fail the request
 	}
 	if f != history.Get && f != history.Put {
 		o.ID = c.newID(string(f[:1]))
@@ -114,9 +111,6 @@ func (c *session) requestQuorums() model.Quorums {
 func (c *session) finish(o *model.Operation, err error) {
 	c.End(o)
 	c.recordRequest(o, err)
-	if o.Side != c.node.Side() {
-		o.Side = 0
-	}
 
 	defaults, q := c.Config.quorums[c.bucket], c.requestQuorums()
 	if c.hasNewQuorums.Load() && slices.Contains(model.SharedBuckets, c.bucket) && !c.isLinearizable(c.bucket) {
@@ -329,7 +323,7 @@ func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2
 
 	for _, o := range reads {
 		c.finish(o, err)
-		o.Quorums.Strict, o.Side = henge.On, 0 // scans read only primaries
+		o.Quorums.Strict = henge.On // scans read only primaries
 	}
 	for i, e := range entries {
 		isOutOfOrder := i > 0 && (e.Key == entries[i-1].Key || (e.Key < entries[i-1].Key) != options.Reverse)

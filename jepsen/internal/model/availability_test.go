@@ -17,99 +17,160 @@ import (
 // fiveViews returns the views of five nodes, of which the first three are the primaries of every key.
 func fiveViews(second, leaving []ring.NodeID) (views []*View) {
 	all := []ring.NodeID{1, 2, 3, 4, 5}
-	layout := &Layout{Members: all, Leaving: leaving, Partitions: slices.Repeat([]Placement{{Serving: all[:3], Second: second, Usable: all}}, 8)}
+	layout := &Layout{Members: all, Leaving: leaving, Buckets: []string{LWWBucket}, Partitions: slices.Repeat([]Placement{{Serving: all[:3], Second: second, Usable: all}}, 8)}
 	for i, id := range all {
 		views = append(views, &View{Node: fmt.Sprint("n", i+1), ID: id, To: time.Hour, Layout: layout})
 	}
 	return views
 }
 
-// A put that times out is an anomaly, unless exactly the expected exemption applies.
+func split(from, to float64) evidence.Fault {
+	return evidence.Fault{Kind: "split", Text: "split", Groups: [][]string{{"n1", "n2", "n3"}, {"n4", "n5"}}, From: seconds(from), To: seconds(to)}
+}
+
+// lasting returns a fault that spans all requests of these tests.
+func lasting(kind string, delay time.Duration, nodes ...string) evidence.Fault {
+	return evidence.Fault{Kind: kind, Text: fmt.Sprint(kind, nodes), Nodes: nodes, From: seconds(90), To: seconds(200), Delay: delay}
+}
+
+// checkExemption checks that one failed request was counted under the given exemption, or else reported.
+func checkExemption(t *testing.T, result checker.Result, want allowance) {
+	t.Helper()
+	wantVerdict, wantStat := checker.Invalid, "failed judged"
+	if want != "" {
+		wantVerdict, wantStat = checker.Valid, "failed exempt: "+string(want)
+	}
+	if result.Valid != wantVerdict || result.Stats[wantStat] != 1 {
+		t.Errorf("got %s with %v, want %s with %q", result.Valid, result.Stats, wantVerdict, wantStat)
+	}
+}
+
+// An attempt of a put that fails is an anomaly, unless exactly the expected exemption applies.
 func TestAvailability_ExemptionsAreNarrow(t *testing.T) {
-	split := func(from, to float64) evidence.Fault {
-		return evidence.Fault{Kind: "split", Groups: [][]string{{"n1", "n2", "n3"}, {"n4", "n5"}}, From: seconds(from), To: seconds(to)}
+	type faults = []evidence.Fault
+	ongoing := faults{split(99.999, 110)}
+	clock := func(offset time.Duration) faults {
+		return faults{{Kind: "clock", Nodes: []string{"n1"}, To: time.Hour, Offset: offset}}
 	}
-	onFirst := func(kind string, offset time.Duration) evidence.Fault {
-		return evidence.Fault{Kind: kind, Nodes: []string{"n1"}, From: seconds(99), To: seconds(110), Offset: offset}
-	}
-	ongoing := split(99.999, 110)
 
 	for name, tc := range map[string]struct {
-		node            string
+		node, code      string
 		strict          henge.Switch
-		fault           evidence.Fault
+		faults          faults
+		roundTrip       time.Duration
 		second, leaving []ring.NodeID
 		want            allowance
 	}{
-		"sloppy, with only fallbacks":     {node: "n4", fault: ongoing},
-		"sloppy, with a leaving fallback": {node: "n4", fault: ongoing, leaving: []ring.NodeID{5}, want: movingPartition},
-		"strict, with only fallbacks":     {node: "n4", strict: henge.On, fault: ongoing, want: noQuorum},
-		"strict, with the primaries":      {node: "n1", strict: henge.On, fault: ongoing},
-		"strict, through any node":        {node: AnyNode, strict: henge.On, fault: ongoing},
-		"strict, with both replica sets":  {node: "n1", strict: henge.On, fault: ongoing, second: []ring.NodeID{1, 2, 4}},
-		"strict, with only the old set":   {node: "n1", strict: henge.On, fault: ongoing, second: []ring.NodeID{1, 4, 5}, want: noQuorum},
-		"split in flight":                 {node: "n1", fault: split(100.5, 110), want: faultInFlight},
-		"after a long split":              {node: "n4", strict: henge.On, fault: split(85, 95), want: reconnection},
-		"after a short split":             {node: "n4", strict: henge.On, fault: split(94, 95)},
-		"own disk is full":                {node: "n1", fault: onFirst("full", 0), want: impairedNode},
-		"another disk is full":            {node: "n2", fault: onFirst("full", 0)},
-		"clock within the limit":          {node: "n1", fault: onFirst("clock", 50*time.Second)},
-		"clock beyond the limit":          {node: "n1", fault: onFirst("clock", time.Hour), want: impairedNode},
-		"own client link":                 {node: "n1", fault: onFirst(ClientLinkFault, 0), want: clientFault},
-		"another client link":             {node: "n2", fault: onFirst(ClientLinkFault, 0)},
+		"no fault":                        {node: "n1"},
+		"sloppy, with only fallbacks":     {node: "n4", faults: ongoing},
+		"sloppy, with a leaving fallback": {node: "n4", faults: ongoing, leaving: []ring.NodeID{5}, want: missingNodes},
+		"strict, with only fallbacks":     {node: "n4", strict: henge.On, faults: ongoing, want: missingNodes},
+		"strict, with the primaries":      {node: "n1", strict: henge.On, faults: ongoing},
+		"strict, through any node":        {node: AnyNode, strict: henge.On, faults: ongoing},
+		"strict, with both replica sets":  {node: "n1", strict: henge.On, faults: ongoing, second: []ring.NodeID{1, 2, 4}},
+		"strict, with only the old set":   {node: "n1", strict: henge.On, faults: ongoing, second: []ring.NodeID{1, 4, 5}, want: missingNodes},
+		"split in flight":                 {node: "n1", faults: faults{split(100.5, 110)}, want: needsRetry},
+		"heal in flight":                  {node: "n1", faults: faults{split(99, 100.5)}, want: needsRetry},
+		"after a long split":              {node: "n4", faults: faults{split(85, 95)}, want: needsRetry},
+		"after a short split":             {node: "n4", faults: faults{split(94, 95)}},
+		"own node is paused":              {node: "n1", faults: faults{lasting("stall", 0, "n1")}, want: missingNodes},
+		"another node is paused":          {node: "n2", faults: faults{lasting("stall", 0, "n1")}},
+		"two faults":                      {node: "n2", faults: append(faults{lasting("kill", 0, "n1")}, ongoing...), want: needsRetry},
+		"between regions":                 {node: "n1", faults: ongoing, roundTrip: time.Millisecond, want: needsRetry},
+		"clock within the limit":          {node: "n1", faults: clock(50 * time.Second)},
+		"clock beyond the limit":          {node: "n1", faults: clock(time.Hour), want: needsRetry},
+		"conflict during a fault":         {node: "n1", code: "write_conflict", faults: ongoing, want: unknownWinner},
+		"conflict without a cause":        {node: "n1", code: "write_conflict"},
+		"overload during a fault":         {node: AnyNode, code: "overload", faults: ongoing, want: overload},
+		"overload without a cause":        {node: AnyNode, code: "overload"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The operation has succeeded in the end, which must not hide its first attempt.
-			failed := Request{Node: tc.node, Began: seconds(100), Ended: seconds(101), Code: "timeout", Quorums: Quorums{Strict: tc.strict}.Or(Quorums{})}
+			failed := Request{Node: tc.node, Began: seconds(100), Ended: seconds(101), Code: cmp.Or(tc.code, "timeout"), Quorums: Quorums{Strict: tc.strict}.Or(Quorums{})}
 			put := &Operation{F: history.Put, Bucket: LWWBucket, Key: "k", Began: failed.Began, Ended: seconds(102), Outcome: history.OK, Requests: []Request{failed}}
 
-			options := Options{Nodes: 5, Replicas: 3, Faults: []evidence.Fault{tc.fault}, Views: fiveViews(tc.second, tc.leaving)}
-			_, report := New(&Recorder{ops: []*Operation{put}}, options).Check(nil)
-			result := report[slices.IndexFunc(report, func(r checker.Result) bool { return r.Checker == "available" })]
-
-			wantVerdict, wantStat := checker.Invalid, "judged"
-			if tc.want != "" {
-				wantVerdict, wantStat = checker.Valid, "exempt: "+string(tc.want)
-			}
-			if result.Valid != wantVerdict || result.Stats[wantStat] != 1 {
-				t.Errorf("got %s with %v, want %s with %q", result.Valid, result.Stats, wantVerdict, wantStat)
-			}
+			options := Options{Nodes: 5, Replicas: 3, Faults: tc.faults, RoundTrip: tc.roundTrip, Views: fiveViews(tc.second, tc.leaving)}
+			checkExemption(t, New(&Recorder{ops: []*Operation{put}}, options).checkAvailability(), tc.want)
 		})
 	}
 }
 
-// A move excuses a conditional write only together with long round trips, or with a restart under a wrong clock.
-func TestAvailability_MovingPartition(t *testing.T) {
-	steady := fiveViews(nil, nil)
-	moving := fiveViews([]ring.NodeID{1, 2, 4}, nil)
-	changing := slices.Concat(steady, moving)
-	clock := evidence.Fault{Kind: "clock", To: time.Hour, Offset: 50 * time.Second}
-	killAt := func(at float64) evidence.Fault {
-		return evidence.Fault{Kind: "kill", From: seconds(at), To: seconds(at + 1)}
-	}
-	const distant = 80 * time.Millisecond
+// A strict put that retries in vain is an anomaly, unless a fault has struck the nodes or links that it needs.
+func TestLiveness_FaultsExcuseOnlyCallsThatNeedThem(t *testing.T) {
+	type faults = []evidence.Fault
+	dead := lasting("kill", 0, "n3")
+	lossy := lasting("slow", 0, "n2")
+	lossy.Loss = 0.1
 
 	for name, tc := range map[string]struct {
-		code    string
-		options Options
-		want    allowance
+		node   string
+		faults faults
+		want   allowance
 	}{
-		"between regions":     {"timeout", Options{Linearizable: true, RoundTrip: distant, Views: changing}, distantMove},
-		"short round trips":   {"timeout", Options{Linearizable: true, RoundTrip: distant / 2, Views: changing}, ""},
-		"no step in flight":   {"timeout", Options{Linearizable: true, RoundTrip: distant, Views: moving}, ""},
-		"not linearizable":    {"timeout", Options{RoundTrip: distant, Views: changing}, ""},
-		"bound in the future": {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: moving}, lostPromises},
-		"bound in the past":   {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(40)}, Views: moving}, ""},
-		"no move":             {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: steady}, ""},
-		"no restart":          {"write_conflict", Options{Faults: []evidence.Fault{clock}, Views: moving}, ""},
-		"no wrong clock":      {"write_conflict", Options{Faults: []evidence.Fault{killAt(60)}, Views: moving}, ""},
+		"many faults elsewhere":   {"n1", faults{dead, lasting("full", 0, "n4"), lasting("slow", time.Second, "n5")}, ""},
+		"lossy link to spare":     {"n1", faults{lossy}, ""},
+		"lossy link is needed":    {"n1", faults{dead, lossy}, missingNodes},
+		"needed link is in time":  {"n1", faults{dead, lasting("slow", 50*time.Millisecond, "n2")}, ""},
+		"needed link is too slow": {"n1", faults{dead, lasting("slow", 51*time.Millisecond, "n2")}, missingNodes},
+		"link and disk add up":    {"n1", faults{dead, lasting("slow", 45*time.Millisecond, "n2"), lasting("slowdisk", 20*time.Millisecond, "n1")}, missingNodes},
+		"cut link to spare":       {"n1", faults{lasting("oneway", 0, "n1", "n2")}, ""},
+		"cut link is needed":      {"n1", faults{dead, lasting("oneway", 0, "n1", "n2")}, missingNodes},
+		"client has other links":  {AnyNode, faults{lasting(ClientLinkFault, 0, "n1")}, ""},
+		"minority":                {"n4", faults{split(99, 200)}, missingNodes},
+		"healed in time":          {"n4", faults{split(99.5, 100.5)}, ""},
+		"healed too late":         {"n4", faults{split(99, 103)}, missingNodes},
+		"stalled host":            {"n1", faults{lasting(HostStallFault, 0)}, sharedHost},
 	} {
-		put := &Operation{F: history.Put, Bucket: LWWBucket, Key: "k", IsConditional: true, isLinearizable: tc.options.Linearizable}
-		failed := attempt{Request: Request{Began: seconds(100), Ended: seconds(101), Code: tc.code}, op: put}
-		if got := New(&Recorder{}, tc.options).findExemptionOfBallot(failed); got != tc.want {
-			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		t.Run(name, func(t *testing.T) {
+			m := New(&Recorder{}, Options{Faults: tc.faults, Views: fiveViews(nil, nil)})
+			checkExemption(t, m.CheckLiveness([]*Call{newCall(tc.node, 110, "quorum")}), tc.want)
+		})
+	}
+}
+
+// newCall returns a strict put that begins at 100 seconds.
+func newCall(node string, ended float64, code string) *Call {
+	return &Call{
+		Request: Request{Node: node, Began: seconds(100), Ended: seconds(ended), Code: code, Quorums: StrongQuorums},
+		Ops:     []*Operation{{F: history.Put, Bucket: LWWBucket, Key: "k"}}, Deadline: seconds(110),
+	}
+}
+
+// The bound runs from when a call has its nodes, and applies to successes and unknown outcomes too.
+func TestLiveness_Bound(t *testing.T) {
+	m := New(&Recorder{}, Options{Faults: []evidence.Fault{split(99, 100)}, Views: fiveViews(nil, nil)})
+	for name, tc := range map[string]struct {
+		call *Call
+		want checker.Verdict
+	}{
+		"in time":                    {newCall("n1", 105, ""), checker.Valid},
+		"late":                       {newCall("n1", 105.1, ""), checker.Invalid},
+		"in time after reconnecting": {newCall("n4", 109, ""), checker.Valid},
+		"late after reconnecting":    {newCall("n4", 109.5, ""), checker.Invalid},
+		"gives up":                   {newCall("n1", 101, "no_bucket"), checker.Invalid},
+		"conflict":                   {newCall("n1", 101, "write_conflict"), checker.Valid},
+		"late conflict":              {newCall("n1", 106, "write_conflict"), checker.Invalid},
+	} {
+		if got := m.CheckLiveness([]*Call{tc.call}); got.Valid != tc.want {
+			t.Errorf("%s: got %v, want %s", name, got, tc.want)
 		}
 	}
+}
+
+// A scan needs the primaries of every partition, and a get only those of its own.
+func TestLiveness_ScanNeedsAllPartitions(t *testing.T) {
+	views := fiveViews(nil, nil)
+	partitions := views[0].Layout.Partitions
+	other := (int(ring.PositionOf(LWWBucket, "k").Partition(len(partitions))) + 1) % len(partitions)
+	partitions[other].Serving = []ring.NodeID{3, 4, 5}
+	m := New(&Recorder{}, Options{Faults: []evidence.Fault{split(99, 200)}, Views: views})
+
+	call := newCall("n1", 110, "quorum")
+	call.Ops[0].F = history.Get
+	checkExemption(t, m.CheckLiveness([]*Call{call}), "")
+
+	call.Ops[0].IsScan = true
+	checkExemption(t, m.CheckLiveness([]*Call{call}), missingNodes)
 }
 
 // A put that neither fails over nor is retried must replace its predecessor, despite a fault and a wrong clock.
@@ -130,20 +191,6 @@ func TestOrder_PromptWriteDuringFault(t *testing.T) {
 
 		if _, report := New(&r, Options{Nodes: 5, Replicas: 3, Faults: faults, Views: fiveViews(nil, nil)}).Check(nil); report.Valid() != want {
 			t.Errorf("latency %v: got %s, want %s", latency, report.Valid(), want)
-		}
-	}
-}
-
-// Round trips excuse a batch only if those of one key's items exceed the time for which its client has waited.
-func TestAvailability_RoundTripsOfBatch(t *testing.T) {
-	m := New(&Recorder{}, Options{RoundTrip: 50 * time.Millisecond})
-	batch := Request{Began: seconds(100), Ended: seconds(101), Detail: "no response after 1s"}
-	earlier := &Operation{Requests: []Request{{Began: seconds(99)}}}
-
-	for items, want := range map[int]bool{5: false, 6: true} {
-		key := &keyHistory{all: append(slices.Repeat([]*Operation{{Requests: []Request{batch}}}, items), earlier)}
-		if got := m.hasTooManyRoundTrips(attempt{Request: batch, key: key, isInBatch: true}); got != want {
-			t.Errorf("%d items: excused is %t, want %t", items, got, want)
 		}
 	}
 }

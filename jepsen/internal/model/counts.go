@@ -19,13 +19,33 @@ type countedOp struct {
 
 // countJudged counts an operation that the checker could have reported.
 func (m *Model) countJudged(result *checker.Result, o *Operation) {
-	m.countJudgedAt(result, o, o.Began)
+	if m.countOnce(result, "judged", o) && m.isInOutage(o.Began) {
+		result.Stats["judged during faults"]++
+	}
 }
 
-func (m *Model) countJudgedAt(result *checker.Result, o *Operation, began time.Duration) {
-	isActive := func(f evidence.Fault) bool { return f.From <= began && began < f.To && isOutage(f) }
-	if m.countOnce(result, "judged", o) && slices.ContainsFunc(m.Faults, isActive) {
-		result.Stats["judged during faults"]++
+func (m *Model) isInOutage(at time.Duration) bool {
+	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool { return f.From <= at && at < f.To && isOutage(f) })
+}
+
+// countRequest counts an attempt or a call. Most of those succeed, so an exemption matters by the failures that it excuses.
+func (m *Model) countRequest(result *checker.Result, began time.Duration, exemption allowance, hasFailed bool) {
+	class := "judged"
+	if exemption != "" {
+		class = "exempt: " + string(exemption)
+	}
+
+	for _, stat := range []string{"requests", class} {
+		result.Stats[stat]++
+		if hasFailed {
+			result.Stats["failed "+stat]++
+		}
+	}
+	if m.isInOutage(began) {
+		result.Stats["requests during faults"]++
+		if exemption == "" {
+			result.Stats["judged during faults"]++
+		}
 	}
 }
 

@@ -16,8 +16,8 @@ const (
 	detectionTime = 3 * time.Second
 	// settleTime is the longest that any fault has effects after it has ended.
 	settleTime = maxRetransmitDelay + detectionTime
-	// resumeTime is how long a node rejects writes after a stall: two ticks of its pause detector, and a margin.
-	resumeTime = 1500 * time.Millisecond
+	// clockProbeInterval is how long nodes may take to notice that a peer's clock has stepped.
+	clockProbeInterval = 5 * time.Second
 	// replicaTimeout is the shortest silence after which a request turns to another node.
 	replicaTimeout = 100 * time.Millisecond
 )
@@ -37,16 +37,10 @@ func (m *Model) settleTimeOf(f evidence.Fault) time.Duration {
 		return 2*f.Delay + detectionTime
 	case "power", "clock", "full":
 		return settleTime
+	case HostStallFault:
+		return 0
 	}
 	return detectionTime
-}
-
-// resumeTimeOf is like settleTimeOf, but only for the effects of a fault on its own node.
-func resumeTimeOf(f evidence.Fault) time.Duration {
-	if f.Kind == "stall" {
-		return resumeTime
-	}
-	return 0
 }
 
 // isDisturbed reports whether a fault for which the filter holds had effects between two times.
@@ -68,12 +62,18 @@ func IsNetworkFault(kind string) bool {
 // ClientLinkFault is the kind of fault that delays the requests of all clients to one node.
 const ClientLinkFault = "client link"
 
+// HostStallFault is the kind of fault in which the machine of a run with real processes does not schedule them in time.
+const HostStallFault = "host stall"
+
 func isKind(kinds ...string) func(evidence.Fault) bool {
 	return func(f evidence.Fault) bool { return slices.Contains(kinds, f.Kind) }
 }
 
 // isCrash selects the faults that discard what a node has not synced.
 func isCrash(f evidence.Fault) bool { return f.Kind == "kill" || f.Kind == "power" || f.Kind == "swap" }
+
+// isSimple selects the crashes, pauses and cuts, after which a node is entirely silent for its peer.
+func isSimple(f evidence.Fault) bool { return isCrash(f) || isKind("stall", "split", "oneway")(f) }
 
 // causesFailover selects the faults during which a key can change its coordinator, or use fallbacks.
 func causesFailover(f evidence.Fault) bool {
@@ -124,18 +124,6 @@ func (m *Model) isFollowedByCrash(write *Operation) bool {
 func (m *Model) isFollowedByDiskLoss(write *Operation) bool {
 	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
 		return isKind("wipe", "restore", "swap", "amend", "silent")(f) && write.Began <= f.To && mayInvolve(f, write)
-	})
-}
-
-// mayHaveFutureBallotBound reports whether a node may have restarted with a bound on its ballots that is still in the
-// future at the given time, because a clock was ahead before its crash.
-func (m *Model) mayHaveFutureBallotBound(at time.Duration) bool {
-	const boundLead = time.Second // see ballotBoundLead in package replica
-	return slices.ContainsFunc(m.Faults, func(clock evidence.Fault) bool {
-		return clock.Kind == "clock" && clock.Offset > 0 && slices.ContainsFunc(m.Faults, func(crash evidence.Fault) bool {
-			hasRestarted := isCrash(crash) && clock.From <= crash.From && crash.To <= at
-			return hasRestarted && at <= min(crash.From, clock.To)+clock.Offset+boundLead
-		})
 	})
 }
 

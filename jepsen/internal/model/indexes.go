@@ -73,7 +73,8 @@ func (m *Model) mustServeQuery(o *Operation) bool {
 
 	toleratesKill := min(m.Nodes, slices.Min(m.factorsDuring(o))) >= 3 && o.Quorums.R == henge.Quorum
 	kills := 0
-	return isBuilt && !mayBeDropped && !m.isDisturbed(o.Began, o.Ended, func(f evidence.Fault) bool {
+	isSimulated := len(m.Views) > 0 // on a shared host, only CheckLiveness judges queries
+	return isSimulated && isBuilt && !mayBeDropped && !m.isDisturbed(o.Began, o.Ended, func(f evidence.Fault) bool {
 		kills++
 		return f.Kind != "kill" || !toleratesKill || kills > 1 || f.From >= o.Began || slices.Contains(f.Nodes, o.Node)
 	})

@@ -53,8 +53,8 @@ func (m *Model) checkDefinite(result *checker.Result) {
 // guarantees that they have in other buckets, and the other checkers hold them to those.
 func (m *Model) markLinearizable(o *Operation) {
 	isCopy := o.IsScan || slices.Contains([]string{"feeds", "near caches", "backups"}, o.Feature)
-	o.isOnRegister = o.Bucket == RegisterBucket || m.Linearizable && MayBeLinearizable(o.Bucket)
-	o.isLinearizable = o.isOnRegister && o.Key != "" && !isCopy && !o.EditsField
+	o.IsOnRegister = o.Bucket == RegisterBucket || m.Linearizable && MayBeLinearizable(o.Bucket)
+	o.isLinearizable = o.IsOnRegister && o.Key != "" && !isCopy && !o.EditsField
 	if o.isLinearizable && o.F != history.Get {
 		o.clockError = 2 * m.clockError(o.Began, Never) // one clock starts a TTL, and another ends it
 	}

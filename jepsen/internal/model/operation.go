@@ -34,7 +34,6 @@ type Operation struct {
 	Code         string // of the error
 	Detail       string
 	Replicas     []henge.ReplicaResult
-	Side         int // see history.Op.Side; 0 if it changed during the request
 
 	// The order of the invocation and the completion among all others, because many can share an instant.
 	beganSeq, endedSeq int64
@@ -82,6 +81,7 @@ type Operation struct {
 
 	Quorums         Quorums // in effect, with the bucket's defaults applied
 	UsedNoFallbacks bool
+	IsOnRegister    bool // its bucket is linearizable, even if it may return a cached copy; set by the model, except in a Call
 
 	Requests      []Request     // one for each attempt by the application
 	ResentAt      time.Duration // when the latest of those began; may be 0 for the first
@@ -89,7 +89,6 @@ type Operation struct {
 
 	// Set by the model.
 	isLinearizable  bool
-	isOnRegister    bool          // its bucket is linearizable, even if it may return a cached copy
 	clockError      time.Duration // of the expiry that it sets
 	index, endIndex int           // of the invocation and the completion in the history
 	derived

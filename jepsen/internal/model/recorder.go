@@ -139,7 +139,7 @@ func (r *Recorder) buildHistory(base history.History) history.History {
 func (o *Operation) historyOps(client int) (invocation, completion history.Op) {
 	invocation = history.Op{
 		Process: client, Type: history.Invoke, F: o.F, Bucket: o.Bucket, Key: o.Key, Value: o.ID, Node: o.Node, T: o.Began,
-		Blind: o.IsBlind, Tagged: o.IsConditional, Strict: o.Quorums.Strict == henge.On, Side: o.Side,
+		Blind: o.IsBlind, Tagged: o.IsConditional, Strict: o.Quorums.Strict == henge.On,
 		Linearizable: o.isLinearizable, KeepsExpiry: o.KeepsExpiry, ClockError: o.clockError,
 		Detail: fmt.Sprintf("%s, r=%v w=%v", o.Feature, o.Quorums.R, o.Quorums.W),
 	}

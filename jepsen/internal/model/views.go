@@ -34,25 +34,30 @@ type Placement struct {
 	Usable          []ring.NodeID // those that count towards a sloppy quorum
 }
 
-// side is a set of healthy nodes that all reach each other. It has the views of each during one request.
+// side is a set of responsive nodes that all reach each other. It has the views of each during one request.
 type side map[string][]*View
 
-// settleFunc returns for how long after its end a fault counts.
-type settleFunc func(evidence.Fault) time.Duration
+// findSide reports whether the node of a request, or any node if its client chooses, is on an acceptable side. Faults
+// of nodes and links outside that side do not matter.
+func (m *Model) findSide(a attempt, accept func(side, attempt) bool) bool {
+	faults := slices.DeleteFunc(slices.Clone(m.Faults), func(f evidence.Fault) bool {
+		return a.Ended < f.From || f.To+m.settleTimeOf(f) < a.Began
+	})
 
-// findSide reports whether the node of a request, or any node if its client chooses, is on an acceptable side.
-func (m *Model) findSide(a attempt, settle settleFunc, accept func(side, attempt) bool) bool {
 	nodes := make(side)
 	for _, v := range m.Views {
-		if v.From <= a.Ended && a.Began <= v.To && m.isHealthy(v.Node, a, settle) {
+		if v.From <= a.Ended && a.Began <= v.To {
 			nodes[v.Node] = append(nodes[v.Node], v)
 		}
 	}
+	maps.DeleteFunc(nodes, func(_ string, views []*View) bool { return !isServing(views, a, faults) })
 
 	var cuts [][2]string
-	for _, f := range m.Faults {
-		if f.From <= a.Ended && a.Began <= f.To+settle(f) {
-			cuts = append(cuts, cutLinks(f)...)
+	for x := range nodes {
+		for y := range nodes {
+			if x < y && m.responseTime([2]string{x, y}, faults) > MaxResponseTime {
+				cuts = append(cuts, [2]string{x, y})
+			}
 		}
 	}
 	return nodes.search(a.Node, cuts, func(s side) bool { return accept(s, a) })
@@ -75,48 +80,60 @@ func (s side) search(node string, cuts [][2]string, accept func(side) bool) bool
 	})
 }
 
-// cutLinks returns the pairs of nodes that a fault separates in at least one direction.
-func cutLinks(f evidence.Fault) (links [][2]string) {
-	if f.Kind == "oneway" {
-		return [][2]string{[2]string(f.Nodes)}
-	}
-	for i, group := range f.Groups {
-		for _, to := range slices.Concat(f.Groups[i+1:]...) {
-			for _, from := range group {
-				links = append(links, [2]string{from, to})
-			}
+// isServing reports whether the node with the given views has served throughout a request, without a fault of its own.
+func isServing(views []*View, a attempt, faults []evidence.Fault) bool {
+	until := a.Began
+	for _, v := range views {
+		if v.From > until {
+			return false
 		}
+		until = v.To
 	}
-	return links
-}
 
-// isHealthy reports whether a node has served throughout a request, without a fault of its own.
-func (m *Model) isHealthy(node string, a attempt, settle settleFunc) bool {
-	isServingAt := func(t time.Duration) bool {
-		return slices.ContainsFunc(m.Views, func(v *View) bool { return v.From <= t && t <= v.To && v.Node == node })
-	}
-	return isServingAt(a.Began) && isServingAt(a.Ended) && !slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
-		return f.From <= a.Ended && slices.Contains(f.Nodes, node) && impairsNode(f) && a.Began <= f.To+settle(f)
+	node := views[0].Node
+	return until >= a.Ended && !slices.ContainsFunc(faults, func(f evidence.Fault) bool {
+		cutsClient := f.Kind == ClientLinkFault && (a.Node == AnyNode || a.Node == node)
+		return slices.Contains(f.Nodes, node) && (impairsNode(f) || cutsClient)
 	})
 }
 
-// placementsDuring returns the placement of a request's key in each view that overlaps the request.
-func (m *Model) placementsDuring(a attempt) (placements []Placement) {
-	position := ring.PositionOf(a.op.Bucket, a.op.Key)
-	for _, v := range m.Views {
-		if v.From <= a.Ended && a.Began <= v.To {
-			placements = append(placements, v.Layout.Partitions[position.Partition(len(v.Layout.Partitions))])
+// responseTime returns the longest that two nodes take to respond to each other, or Never. It ignores the isolation
+// of single keys, which strikes no Call, and exempts all single attempts.
+func (m *Model) responseTime(link [2]string, faults []evidence.Fault) time.Duration {
+	isElsewhere := func(node string) bool { return node != link[0] && node != link[1] }
+	separates := func(group []string) bool { return slices.Contains(group, link[0]) != slices.Contains(group, link[1]) }
+
+	total := m.RoundTrip
+	for _, f := range faults {
+		isOnLink := !slices.ContainsFunc(f.Nodes, isElsewhere)
+		switch {
+		case f.Kind == "split" && slices.ContainsFunc(f.Groups, separates), f.Kind == "oneway" && isOnLink:
+			return Never
+		case f.Kind == "slow" && isOnLink && f.Loss > 0: // retransmissions have no bound
+			return Never
+		case f.Kind == "slow" && isOnLink, f.Kind == "reorder": // the latter delays some messages on every link
+			total += 2 * f.Delay
+		case f.Kind == "slowdisk" && isOnLink:
+			total += f.Delay
 		}
 	}
-	return placements
+	return total
 }
 
-// holdsForLayouts reports whether a condition holds for a key under every layout that a node of the side has used.
-func (s side) holdsForLayouts(o *Operation, condition func(*Layout, Placement) bool) bool {
-	position := ring.PositionOf(o.Bucket, o.Key)
+// canServe is the definition of the nodes that a request needs. It must hold under every layout that a node of the side
+// has used, and for a scan in every partition.
+func (s side) canServe(a attempt) bool {
 	for _, views := range s {
 		for _, v := range views {
-			if !condition(v.Layout, v.Layout.Partitions[position.Partition(len(v.Layout.Partitions))]) {
+			l := v.Layout
+			placements := l.Partitions
+			if !a.op.IsScan {
+				placements = placements[ring.PositionOf(a.op.Bucket, a.op.Key).Partition(len(placements)):][:1]
+			}
+
+			isMember := a.Node == AnyNode || slices.Contains(l.Members, s[a.Node][0].ID)
+			lacksQuorum := func(p Placement) bool { return !s.hasQuorum(a, l, p) }
+			if !isMember || !slices.Contains(l.Buckets, a.op.Bucket) || slices.ContainsFunc(placements, lacksQuorum) {
 				return false
 			}
 		}
@@ -134,56 +151,44 @@ func (s side) count(ids []ring.NodeID) (count int) {
 	return count
 }
 
-// hasQuorum reports whether the side has the nodes that a request needs.
-func (s side) hasQuorum(a attempt) bool {
-	return s.holdsForLayouts(a.op, func(l *Layout, p Placement) bool {
-		isMember := a.Node == AnyNode || slices.Contains(l.Members, s[a.Node][0].ID)
-		return isMember && s.hasQuorumIn(a, p)
-	})
+// countMembers returns how many nodes of the side were members when the request began.
+func (s side) countMembers() (count int) {
+	for _, views := range s {
+		if slices.Contains(views[0].Layout.Members, views[0].ID) {
+			count++
+		}
+	}
+	return count
 }
 
-// hasSteadyQuorum is like hasQuorum, but a leaving member is no fallback, and a replica of the second set no coordinator.
-func (s side) hasSteadyQuorum(a attempt) bool {
-	return s.hasQuorum(a) && s.holdsForLayouts(a.op, func(l *Layout, p Placement) bool {
-		others := slices.Concat(l.Leaving, p.Second)
-		fallbacks := slices.DeleteFunc(slices.Clone(p.Usable), func(id ring.NodeID) bool { return slices.Contains(others, id) })
-		coordinators := slices.Concat(p.Serving, fallbacks)
-		p.Usable = slices.Concat(coordinators, p.Second)
-		return s.count(coordinators) > 0 && s.hasQuorumIn(a, p)
-	})
-}
+// hasQuorum reports whether the side has a coordinator and a quorum for one partition.
+func (s side) hasQuorum(a attempt, l *Layout, p Placement) bool {
+	// A leaving member is no fallback, and a replica of the second set no coordinator.
+	others := slices.Concat(l.Leaving, p.Second)
+	fallbacks := slices.DeleteFunc(slices.Clone(p.Usable), func(id ring.NodeID) bool { return slices.Contains(others, id) })
 
-// hasQuorumIn requires a quorum of both replica sets for a request that may write (rule R4).
-func (s side) hasQuorumIn(a attempt, p Placement) bool {
+	// Every request but a plain put depends on the key's value, which only a primary is certain to have.
+	coordinators := p.Serving
+	if a.op.F == history.Put && !a.op.hasCondition() {
+		coordinators = slices.Concat(p.Serving, fallbacks)
+	}
+
 	isMet := func(replicas []ring.NodeID) bool {
 		if a.isStrict() {
 			return s.count(replicas) >= a.quorumOf(len(replicas))
 		}
-		return s.count(p.Usable) >= a.quorumOf(len(replicas))
+		return s.count(slices.Concat(p.Serving, p.Second, fallbacks)) >= a.quorumOf(len(replicas))
 	}
 
-	needsSecond := len(p.Second) > 0 && (a.op.F != history.Get || a.op.isOnRegister)
-	return isMet(p.Serving) && (!needsSecond || isMet(p.Second))
-}
-
-func (s side) hasPrimary(a attempt) bool {
-	return s.holdsForLayouts(a.op, func(_ *Layout, p Placement) bool { return s.count(p.Serving) > 0 })
-}
-
-func (s side) knowsBucket(a attempt) bool {
-	return s.hasQuorum(a) && s.holdsForLayouts(a.op, func(l *Layout, _ Placement) bool { return slices.Contains(l.Buckets, a.op.Bucket) })
-}
-
-// isMajority reports whether the side has the request's quorum, one of its primaries, and most of the members.
-func (s side) isMajority(a attempt) bool {
-	hasMostMembers := func(l *Layout, _ Placement) bool { return 2*s.count(l.Members) > len(l.Members) }
-	return s.hasQuorum(a) && s.hasPrimary(a) && s.holdsForLayouts(a.op, hasMostMembers)
+	// A request that may write needs a quorum of both replica sets (rule R4).
+	needsSecond := len(p.Second) > 0 && (a.op.F != history.Get || a.op.IsOnRegister)
+	return s.count(coordinators) > 0 && isMet(p.Serving) && (!needsSecond || isMet(p.Second))
 }
 
 // isStrict reports whether only primaries count towards the request's quorum.
 func (a attempt) isStrict() bool {
 	keepsLoser := a.op.HasContext && (a.op.Bucket == SiblingsBucket || a.op.Bucket == BasketBucket)
-	return a.Quorums.Strict == henge.On || a.op.hasCondition() && a.Quorums.Strict != henge.Off && !keepsLoser
+	return a.Quorums.Strict == henge.On || a.op.IsScan || a.op.hasCondition() && a.Quorums.Strict != henge.Off && !keepsLoser
 }
 
 // quorumOf returns how many nodes the request needs in a replica set of the given size.

@@ -1,0 +1,75 @@
+package model
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/replication/request"
+)
+
+const (
+	// MaxResponseTime is the longest round trip plus fsync with which a node counts as responsive. An attempt can then
+	// spend half of its timeout on a silent coordinator, and still connect, forward, prepare and replicate.
+	MaxResponseTime = request.DefaultTimeout / 10
+
+	// maxRetryDelay is the longest backoff of kv.Retry.
+	maxRetryDelay = 2 * time.Second
+
+	// CallBound is how long a call may take once the nodes that it needs are responsive. The attempt in flight may time
+	// out, the caller then backs off, and an update needs a timeout each for its read and its write.
+	CallBound = request.DefaultTimeout + maxRetryDelay + 2*request.DefaultTimeout
+
+	// windowStep is the precision with which the checker finds the time at which a call first had its nodes.
+	windowStep = 100 * time.Millisecond
+)
+
+// Call is a call of an application that retries. Its Request spans all attempts, and has the error of the last.
+type Call struct {
+	Request
+	Ops      []*Operation  // describe what it needs, and are not part of the history; a scan has no Key
+	Deadline time.Duration // until when its caller was prepared to retry
+}
+
+// CheckLiveness checks that under any faults, a call succeeds within CallBound once it has the nodes that it needs.
+func (m *Model) CheckLiveness(calls []*Call) checker.Result {
+	result := checker.Result{Checker: "liveness", Valid: checker.Valid, Stats: make(map[string]int)}
+	for _, call := range calls {
+		since, exemption := m.findWindow(call)
+		isLate := call.Ended-since > CallBound
+		if exemption == "" && !isLate && call.hasError(request.ErrWriteConflict) {
+			exemption = unknownWinner
+		}
+
+		hasFailed := isLate || call.Code != ""
+		m.countRequest(&result, call.Began, exemption, hasFailed)
+		if exemption == "" && hasFailed {
+			o := call.Ops[0]
+			result.Valid = checker.Invalid
+			result.Anomalies = append(result.Anomalies, checker.Anomaly{Bucket: o.Bucket, Key: o.Key, Text: fmt.Sprintf(
+				"%s through %s ran from %.3fs to %.3fs, and had its nodes from %.3fs, but no success within %v: %s",
+				o.Feature, call.Node, call.Began.Seconds(), call.Ended.Seconds(), since.Seconds(), CallBound, call.Detail)})
+		}
+	}
+	return result
+}
+
+// findWindow returns the first time during a call from which it had its nodes for CallBound. If there is none, it returns
+// the start of the call and the exemption. A call that succeeds before such a time does not count as judged.
+func (m *Model) findWindow(call *Call) (since time.Duration, exemption allowance) {
+	window := call.Request
+	for since = call.Began; since <= call.Ended && since+CallBound <= call.Deadline; since += windowStep {
+		window.Began, window.Ended = since, since+CallBound
+
+		exemption = ""
+		for _, o := range call.Ops {
+			if exemption == "" {
+				exemption = m.findMissingNodes(attempt{Request: window, op: o})
+			}
+		}
+		if exemption == "" {
+			return since, ""
+		}
+	}
+	return call.Began, exemption
+}
