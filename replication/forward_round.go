@@ -177,12 +177,6 @@ func (f *forwardRound) ServeLocal(tag int) {
 
 	call := f.Calls[tag]
 	reply := f.local(f.Ctx)
-	if errors.Is(reply.Err, placement.ErrOutranked) {
-		// The rival may be the ballot of this very request at the coordinator that has failed. A retry of the whole
-		// failover would let that node outrank us again.
-		reply = f.local(f.Ctx)
-	}
-
 	if isLocalFailure(reply.Err) && f.candidates.hasNext() {
 		call.State = quorum.Failed
 		call.Result = request.ResultRefused

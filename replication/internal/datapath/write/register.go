@@ -89,6 +89,9 @@ func (r *register) collectPromises(ctx context.Context) error {
 		return NotWritten(wp.Lifecycle.ContextErr(ctx))
 	}
 	r.hasTurn = true
+	if r.isTooLateToPropose(ctx) {
+		return NotWritten(request.ErrTimeout)
+	}
 	r.epoch = wp.Store.Epochs.Of(p.Partition).Raised
 
 	// The ballot dates the write, so it must not come from a clock that stopped while the node was idle. It need not be
@@ -121,6 +124,17 @@ func (r *register) collectPromises(ctx context.Context) error {
 	}
 	r.highest = causal.Join(own, others.merged)
 	return ballotError(r.route.Key, r.proposer.CheckPromises(r.highest))
+}
+
+// isTooLateToPropose reports whether the request would time out during its two phases, while other writes wait for the
+// key. Its abandoned proposal would leave the next waiter too little time as well, and so on for the whole queue.
+func (r *register) isTooLateToPropose(ctx context.Context) bool {
+	wp, p := r.writes, &r.route.Placement
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline || !p.NeedsDistantReplica(ballot.Majority(p.Replicas)) {
+		return false
+	}
+	return time.Until(deadline) < 2*wp.dispatcher.FarthestReplica(p) && len(wp.registerLocks.queuedWrites(r.route.Key)) > 1
 }
 
 // acceptLocally begins the second phase with this node's own vote. It calls propose under the key lock.
