@@ -127,6 +127,9 @@ func (f *runFlags) resolveOptions(cmd *cobra.Command) (err error) {
 func printOutcome(out io.Writer, o evidence.Run) {
 	for _, r := range o.Report {
 		printf(out, "%s\n", formatResult(r))
+		if r.Stats["requests"] > 0 {
+			printf(out, "  calls%s\n", formatStats(r.Stats))
+		}
 	}
 	if len(o.Excused) > 0 {
 		printf(out, "operations excused%s\n", formatStats(o.Excused))
