@@ -166,7 +166,7 @@ func unreachedQuorum(err error) (ids []ring.NodeID) {
 	}
 
 	for _, r := range quorumErr.Replicas {
-		if r.Role == request.Primary && (r.Result == request.ResultDown || r.Result == request.ResultUnreachable) {
+		if r.Role == request.Primary && (isUnreachable(r) || r.Result == request.ResultTimeout) {
 			ids = append(ids, r.Node)
 		}
 	}

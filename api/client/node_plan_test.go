@@ -34,8 +34,9 @@ func TestNodePlan_Order(t *testing.T) {
 		plan.replicas = plan.topo.nodes[4:]
 
 		rejection := &request.QuorumError{Need: 2}
-		for _, id := range tc.unreached {
-			rejection.Replicas = append(rejection.Replicas, request.ReplicaResult{Node: id, Role: request.Primary, Result: request.ResultDown})
+		results := []request.Result{request.ResultDown, request.ResultTimeout} // a partition may not have been detected yet
+		for i, id := range tc.unreached {
+			rejection.Replicas = append(rejection.Replicas, request.ReplicaResult{Node: id, Role: request.Primary, Result: results[i]})
 		}
 
 		var steps []string

@@ -41,7 +41,7 @@ type call struct {
 	reordered bool // replicas is ordered by round-trip time, instead of beginning with the coordinator
 
 	window       *sendWindow   // in which the call holds slots; or nil
-	slots        int           // its cost there
+	slots        int           // its cost there; 0 once its key has been found to lack a quorum
 	reserve      time.Duration // the part of the call's time in which it does not wait for a window
 	budget       *sendWindow   // from which it has taken a retry token; or nil
 	writesHotKey bool          // see sendWindow.recordWrite

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +19,21 @@ import (
 
 var strictWrite = henge.WriteOptions{Strict: henge.On}
 
+// newRoutingClient returns a Go client that has the layout of the first node.
+func newRoutingClient(t *testing.T, l *lab.Lab) (c *client.Client, closeClient func()) {
+	host := l.Net.Host("shop")
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }}
+	c = must.Get(client.New(client.Options{URLs: []string{l.Node("n1").URL()}, HTTP: &http.Client{Transport: transport}}))(t)
+
+	// The first response makes the client fetch the layout.
+	must.Get(c.Buckets(t.Context()))(t)
+	time.Sleep(time.Second)
+	return c, func() {
+		must.Do(t, c.Close())
+		transport.CloseIdleConnections()
+	}
+}
+
 // forKeysWithoutQuorum lets fault separate the last three of seven nodes from the others, which are enough to use up a
 // call's retries. It calls f for some keys that need those three, with a client whose layout lists them as down.
 func forKeysWithoutQuorum(t *testing.T, fault func(*lab.Lab), f func(t *testing.T, bucket *client.Bucket, key string)) {
@@ -25,16 +41,9 @@ func forKeysWithoutQuorum(t *testing.T, fault func(*lab.Lab), f func(t *testing.
 		fault(l)
 		time.Sleep(15 * time.Second)
 
-		host := l.Net.Host("shop")
-		transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }}
-		defer transport.CloseIdleConnections()
 		seed := l.Node("n1")
-		c := must.Get(client.New(client.Options{URLs: []string{seed.URL()}, HTTP: &http.Client{Transport: transport}}))(t)
-		defer func() { must.Do(t, c.Close()) }()
-
-		// The first response makes the client fetch the layout.
-		must.Get(c.Buckets(t.Context()))(t)
-		time.Sleep(time.Second)
+		c, closeClient := newRoutingClient(t, l)
+		defer closeClient()
 
 		keys := 0
 		for i := range 12 {
@@ -73,5 +82,53 @@ func TestClient_QuorumIsDead(t *testing.T) {
 		if !errors.Is(err, henge.ErrQuorum) || request.OutcomeOf(err) != request.None || time.Since(began) > time.Second {
 			t.Errorf("after %v of virtual time: %v", time.Since(began), err)
 		}
+	})
+}
+
+// Calls that keep timing out because their key has no quorum do not delay those for other keys of the same coordinator.
+func TestClient_OutageDoesNotSpread(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 5, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		c, closeClient := newRoutingClient(t, l)
+		defer closeClient()
+		bucket := c.Bucket("default")
+
+		keyWithFaultyReplicas := func(want int) string {
+			for i := range 1000 {
+				key := fmt.Sprint("key-", i)
+				replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), "default", key))(t).Preference[:3]
+				faulty := 0
+				for _, r := range replicas {
+					if r.Name == "n4" || r.Name == "n5" {
+						faulty++
+					}
+				}
+				if replicas[0].Name == "n1" && faulty == want {
+					return key
+				}
+			}
+			t.Fatalf("n1 coordinates no key with %d faulty replicas", want)
+			return ""
+		}
+		unavailable, available := keyWithFaultyReplicas(2), keyWithFaultyReplicas(1)
+		l.Node("n4").Kill()
+		l.Node("n5").SlowDisk(5 * time.Second)
+		defer l.Node("n5").SlowDisk(0)
+
+		var puts sync.WaitGroup
+		for range 100 {
+			puts.Go(func() {
+				if _, err := bucket.Put(t.Context(), unavailable, nil, strictWrite); err == nil {
+					t.Error("a put has succeeded without a quorum")
+				}
+			})
+			puts.Go(func() {
+				began := time.Now()
+				if _, err := bucket.Put(t.Context(), available, nil, strictWrite); err != nil || time.Since(began) > 2*time.Second {
+					t.Errorf("a put with a quorum returned %v after %v of virtual time", err, time.Since(began))
+				}
+			})
+			time.Sleep(125 * time.Millisecond)
+		}
+		puts.Wait()
 	})
 }
