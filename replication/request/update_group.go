@@ -176,7 +176,7 @@ func (g *updateGroup) apply(p proposal) error {
 		g.isDelete = true
 		return nil
 	case p.err != nil:
-		return fmt.Errorf("merge %q: %w", g.key, p.err)
+		return fmt.Errorf("update %q: %w", g.key, p.err)
 	}
 
 	next := p.inherit(g.inherited)
