@@ -120,17 +120,12 @@ func (p *nodePlan) recordRejection(err error) {
 	p.unreached = unreachedQuorum(err)
 }
 
-// recordFailedItems records that a node could not complete the items of a batch. It retries them until they expire, and
-// so reports no missed quorum. The replicas that it has not reached are probably those that are not healthy.
-func (p *nodePlan) recordFailedItems() {
+// recordFailedItems records that a node could not complete the items of a batch, of which the first has the given replicas.
+// The call tries those next, even if they are listed as down, because they may be across a network partition.
+func (p *nodePlan) recordFailedItems(replicas []*node) {
 	p.unreached = nil
-	for _, n := range p.replicas {
-		if n.rank() != rankHealthy {
-			p.unreached = append(p.unreached, n.id)
-		}
-	}
-	if 2*len(p.unreached) <= len(p.replicas) {
-		p.unreached = nil
+	for _, n := range replicas {
+		p.unreached = append(p.unreached, n.id)
 	}
 }
 

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/replication/request"
@@ -130,5 +133,47 @@ func TestClient_OutageDoesNotSpread(t *testing.T) {
 			time.Sleep(125 * time.Millisecond)
 		}
 		puts.Wait()
+	})
+}
+
+// The keys of one batch have their quorums on different sides of a network partition.
+func TestClient_BatchFindsBothSides(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 5, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		l.Net.Split(l.Names()[:3], l.Names()[3:])
+		time.Sleep(15 * time.Second)
+		c, closeClient := newRoutingClient(t, l)
+		defer closeClient()
+
+		for batch := range 20 {
+			var items []henge.Item
+			for i := range 20 {
+				items = append(items, henge.Item{Put: fmt.Sprint("key-", batch, "-", i)})
+			}
+
+			began := time.Now()
+			for _, result := range c.Bucket("default").Batch(t.Context(), items, henge.BatchOptions{Strict: henge.On}) {
+				must.Do(t, result.Err)
+			}
+			if took := time.Since(began); took > 2*time.Second {
+				t.Errorf("batch %d took %v of virtual time", batch, took)
+			}
+		}
+	})
+}
+
+// A slow batch reports the time at which its response begins. Clients would derive expired deadlines from an earlier one.
+func TestBatch_ReportsCurrentTime(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 1, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		n := l.Node("n1")
+		n.SlowDisk(300 * time.Millisecond)
+		batch := httptest.NewRequestWithContext(t.Context(), http.MethodPost, n.URL()+"/v1/buckets/default/batch", strings.NewReader(`{"put":"k","value":"v"}`))
+		batch.Header.Set(wire.AttemptDeadline, fmt.Sprint(time.Now().Add(time.Second).UnixMilli()))
+
+		response := httptest.NewRecorder()
+		n.Process().Handler().ServeHTTP(response, batch)
+		got, want := response.Header().Get(wire.Time), fmt.Sprint(time.Now().UnixMilli())
+		if response.Code != http.StatusOK || got != want {
+			t.Errorf("got status %d and the time %q, want %s: %s", response.Code, got, want, response.Body)
+		}
 	})
 }
