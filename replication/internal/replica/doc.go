@@ -2,7 +2,7 @@
 // stores hints for unavailable primaries, and serves reads and scans from the local store. The coordinator uses the
 // same code for its local part of a request.
 //
-//	request ──▶ fast_path.go: no disk read is needed ────────────────────▶ response, without a new goroutine
+//	request ──▶ fast_path.go: the cached digest matches ─────────────────▶ response, without a new goroutine
 //	               │ otherwise
 //	               ▼
 //	            check for a rollback ──▶ write.go, read.go, scan.go ──▶ response

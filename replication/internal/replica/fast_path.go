@@ -6,12 +6,10 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage"
 )
 
-// The fast path serves the two most common requests on the connection's goroutine: a write to a key whose metadata is
-// cached, and a read whose digest matches the cached one. For these, starting a goroutine would cost more than the work
-// itself. Everything else falls back to the regular handlers.
+// This file serves reads whose digest matches the cached one on the connection's goroutine, because starting another
+// would cost more than the comparison.
 
 // checkFastPath strips the trailer with the sender's tombstone GC epochs from a request. ok is false, and the request
 // must take the slow path, if the sender's epochs or cluster state are newer than the local ones, because catching up
@@ -23,38 +21,6 @@ func (r *Replica) checkFastPath(req *rpc.Request) (body []byte, p ring.Partition
 	}
 	return body, p, !r.opts.Peers.IsNewerEpoch(p, senderEpochs)
 }
-
-// FastJoin is the non-blocking path for a replicated write that has to wait only for the fsync. If it accepts the
-// write, it returns nil and responds later through the callback. Otherwise it returns a handler to run on a goroutine:
-// the given slow-path handler, or an equivalent that reuses the decoded message.
-func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow rpc.Handler) rpc.Handler {
-	body, p, ok := r.checkFastPath(req)
-	if !ok || r.opts.Tracer.Wants(req.Trace) {
-		return slow
-	}
-	m, err := message.DecodeJoin(body)
-	if err != nil || !isClientWrite(m) {
-		return slow
-	}
-
-	change := func(tx *storage.Tx) error { return r.joinTx(tx, m, req.Document) }
-	onDurable := func(err error) {
-		if err != nil {
-			respond(nil, message.Rejection{Err: message.ToClientError(err)})
-			return
-		}
-		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.appendEpochs(m.Ack(), p, req.From.ID), nil) })
-	}
-	if !m.IsProposal() && r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, onDurable) {
-		return nil
-	}
-
-	// The write would block, so continue on a goroutine, without decoding it again.
-	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, m) })
-}
-
-// isClientWrite reports whether a replicated write is a synced write of a client to a primary.
-func isClientWrite(m *message.Join) bool { return !m.Unsynced && !m.Repair && len(m.Targets) == 0 }
 
 // HandleDigestChecks compares a batch of object digests from a coordinator with the local ones, and responds with a
 // bitmap of the matches. It consults only the metadata cache, so a clear bit does not prove that the copies differ.
@@ -83,6 +49,9 @@ func (r *Replica) HandleDigestChecks(_ context.Context, req *rpc.Request) ([]byt
 // FastRead is the non-blocking path for a replica read in which the coordinator's digest matches the cached digest of
 // the local object. It either responds through the callback and returns nil, or returns the given slow-path handler for
 // the caller to run on a goroutine.
+//
+// It matters only for gets that can use neither leases nor batched digest checks, such as strict reads of all replicas.
+// With 64 callers, it raises their throughput by 6%. A similar path for writes would save only 3% of the nodes' CPU.
 func (r *Replica) FastRead(req *rpc.Request, respond func([]byte, error), slow rpc.Handler) rpc.Handler {
 	body, p, ok := r.checkFastPath(req)
 	if !ok {

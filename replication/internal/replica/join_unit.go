@@ -168,3 +168,6 @@ func (r *Replica) awaitUnit(ctx context.Context, coordinator ring.NodeID, joins 
 	}
 	return nil
 }
+
+// isClientWrite reports whether a replicated write is a synced write of a client to a primary.
+func isClientWrite(m *message.Join) bool { return !m.Unsynced && !m.Repair && len(m.Targets) == 0 }

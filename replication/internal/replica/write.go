@@ -21,10 +21,6 @@ func (r *Replica) HandleJoin(ctx context.Context, req *rpc.Request) ([]byte, err
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}
-	return r.applyJoin(ctx, req, m)
-}
-
-func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Join) ([]byte, error) {
 	if err := r.opts.Peers.PullNewerState(ctx, req); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
@@ -59,7 +55,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 		return r.opts.Store.WriteSynced(ctx, m.Key, kind, change)
 	}
 
-	err := write()
+	err = write()
 	if errors.Is(err, message.ErrStale) || errors.Is(err, storage.ErrNoClusterState) { // the store may not have installed the newest cluster state yet
 		if err := r.opts.Peers.WaitInstalled(ctx); err != nil {
 			return nil, message.Rejection{Err: err}
