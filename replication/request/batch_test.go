@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hengedb/henge/internal/embedded"
 )
 
 // slowNode records the order in which requests complete. The first request takes 10 ms and each later one slightly
@@ -18,6 +20,7 @@ type slowNode struct {
 
 	err         error
 	replicas    int
+	value       Value // the result of every get
 	mu          sync.Mutex
 	calls       int
 	inFlight    int
@@ -44,7 +47,7 @@ func (n *slowNode) serve(ctx context.Context, key, op string) error {
 }
 
 func (n *slowNode) Get(ctx context.Context, _, key string, _ ReadOptions) (Value, error) {
-	return Value{}, n.serve(ctx, key, "get")
+	return n.value, n.serve(ctx, key, "get")
 }
 
 func (n *slowNode) Put(ctx context.Context, _, key string, value []byte, _ WriteOptions) (Receipt, error) {
@@ -82,6 +85,37 @@ func TestRunBatch_Concurrency(t *testing.T) {
 			RunBatch(ctx, tc.node, "b", items, BatchOptions{}, func(int, BatchResult) {})
 			if n := tc.node; n.maxInFlight != tc.want || len(n.completed) != len(items) {
 				t.Errorf("%s: %d puts completed, up to %d at once; want all, and %d", name, len(n.completed), n.maxInFlight, tc.want)
+			}
+		})
+	}
+}
+
+// Gets add workers only if they wait for other nodes, return small values, and are not streamed to a client.
+func TestRunBatch_GetConcurrency(t *testing.T) {
+	for name, tc := range map[string]struct {
+		quorum, size int
+		isStreamed   bool
+		want         int
+	}{
+		"embedded":     {quorum: 2, size: maxSmallReadBytes, want: maxBatchConcurrency},
+		"single node":  {quorum: 1, want: batchConcurrency},
+		"large values": {quorum: 2, size: maxSmallReadBytes + 1, want: batchConcurrency},
+		"streamed":     {quorum: 2, isStreamed: true, want: batchConcurrency},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx := t.Context()
+			if !tc.isStreamed {
+				ctx = embedded.WithCall(ctx)
+			}
+			items := make([]Item, 500)
+			for i := range items {
+				items[i].Get = fmt.Sprint(i)
+			}
+
+			n := &slowNode{value: Value{Siblings: []Sibling{{Data: make([]byte, tc.size)}}, Answers: Answers{Need: tc.quorum}}}
+			RunBatch(ctx, n, "b", items, BatchOptions{}, func(int, BatchResult) {})
+			if n.maxInFlight != tc.want || n.calls != len(items) {
+				t.Errorf("%s: %d gets, up to %d at once; want %d and %d", name, n.calls, n.maxInFlight, len(items), tc.want)
 			}
 		})
 	}
