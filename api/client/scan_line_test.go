@@ -55,3 +55,49 @@ func FuzzParsePlainEntry(f *testing.F) {
 		}
 	})
 }
+
+// FuzzParsePlainGet is FuzzParsePlainEntry for the results of a batch.
+func FuzzParsePlainGet(f *testing.F) {
+	item := &request.Item{Get: "k"}
+	for name, tc := range map[string]struct {
+		siblings []request.Sibling
+		err      error
+		isPlain  bool
+	}{
+		"JSON":         {siblings: []request.Sibling{{ID: "a", Data: []byte(`{"a":"\"},"}`)}}, isPlain: true},
+		"binary":       {siblings: []request.Sibling{{ID: "a", Data: []byte{0xff, 0}}}, isPlain: true},
+		"empty":        {siblings: []request.Sibling{{ID: "a", Expires: time.Unix(1e9, 0)}}, isPlain: true},
+		"newline":      {siblings: []request.Sibling{{ID: "a", Data: []byte("a\nb")}}},
+		"metadata":     {siblings: []request.Sibling{{ID: "a", Meta: map[string]string{"value": "v"}}}},
+		"two siblings": {siblings: []request.Sibling{{ID: "a"}, {ID: "b"}}},
+		"absent":       {err: request.ErrNotFound},
+	} {
+		value := request.Value{Context: "x", ETag: "a", Siblings: tc.siblings, Answers: request.Answers{Need: 2, Got: 3, Primary: 1}}
+		line := must.Get(json.Marshal(wire.ResultOf(17, item, request.BatchResult{Value: value, Err: tc.err})))(f)
+		if _, _, isPlain := parsePlainGet(append(line, '\n')); isPlain != tc.isPlain {
+			f.Errorf("%s: plain is %t, want %t: %s", name, isPlain, tc.isPlain, line)
+		}
+		for end := range line {
+			if _, _, isPlain := parsePlainGet(line[:end]); isPlain {
+				f.Errorf("%s: accepted the truncated line %s", name, line[:end])
+			}
+		}
+		f.Add(line)
+	}
+
+	f.Fuzz(func(t *testing.T, line []byte) {
+		raw := append(bytes.Clone(line), '\n')
+		n, got, isPlain := parsePlainGet(raw)
+		clear(raw) // a value must not retain the whole response
+
+		// The parser does not look for what no JSON encoder emits, such as leading zeros.
+		if !isPlain || !utf8.Valid(line) || !json.Valid(line) {
+			return
+		}
+		var want wire.BatchResult
+		must.Do(t, json.Unmarshal(line, &want))
+		if n != *want.N || !reflect.DeepEqual(request.BatchResult{Value: got}, want.Request(item)) {
+			t.Errorf("%s is parsed as item %d with %+v, want %+v", line, n, got, want.Request(item))
+		}
+	})
+}
