@@ -119,6 +119,36 @@ func TestScanVotes_SilentReplica(t *testing.T) {
 	}
 }
 
+// A large page may take longer than a small one before it is hedged, but not as long as the replica timeout.
+func TestScan_HedgeDelayGrowsWithPage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limit      int
+		delay      time.Duration
+		wantHedges int64
+	}{
+		"slow small page":  {limit: votedKeys, delay: 30 * time.Millisecond, wantHedges: 1},
+		"usual large page": {limit: 1000, delay: 30 * time.Millisecond},
+		"slow large page":  {limit: 1000, delay: 80 * time.Millisecond, wantHedges: 1},
+	} {
+		withIndexedRegisters(t, func(t *testing.T, _ *cluster, p []*testNode, _ []*delayedDisk) {
+			n := p[0]
+			n.putVotedKeys(t, votedValue)
+			o := scansWithValues["query"]
+			for range 12 { // earns the budget for one hedge
+				n.scanVotedKeys(t, o)
+			}
+
+			before := n.Counters.Hedges.Load()
+			time.AfterFunc(tc.delay, n.machine.Hold(message.MethodKeyScan).Release)
+			o.Limit = tc.limit
+			n.scanVotedKeys(t, o)
+			if got := n.Counters.Hedges.Load() - before; got != tc.wantHedges {
+				t.Errorf("%s: %d hedges, want %d", name, got, tc.wantHedges)
+			}
+		})
+	}
+}
+
 // A stalled disk with unsynced votes delays no scan for long, not even on its own node.
 func TestScanVotes_StalledDisk(t *testing.T) {
 	withIndexedRegisters(t, func(t *testing.T, c *cluster, p []*testNode, disks []*delayedDisk) {
