@@ -96,7 +96,8 @@ func FuzzParsePlainGet(f *testing.F) {
 		}
 		var want wire.BatchResult
 		must.Do(t, json.Unmarshal(line, &want))
-		if n != *want.N || !reflect.DeepEqual(request.BatchResult{Value: got}, want.Request(item)) {
+		decoded := want.Request(item)
+		if n != *want.N || decoded.Err != nil || !reflect.DeepEqual(got, decoded.Value) {
 			t.Errorf("%s is parsed as item %d with %+v, want %+v", line, n, got, want.Request(item))
 		}
 	})
