@@ -42,7 +42,7 @@ func (c *Coordinator) findDetour(w *write.Operation, coordinators []ring.NodeID)
 	// Prefer a coordinator that only this node considers down.
 	to := coordinators[0]
 	for _, id := range p.Down {
-		if p.CompareCoordinators(id, to) < 0 && c.mayBeAlive(id, w) {
+		if p.CompareCoordinators(id, to) < 0 && c.mayBeAlive(id, w) && !c.shouldAvoid(id, w) {
 			to = id
 		}
 	}

@@ -382,3 +382,28 @@ func TestSlowLinks_AllRoutesLengthen(t *testing.T) {
 		putKeys("far", l.Now()+measuringTime)
 	})
 }
+
+// The links of a key's coordinator lose a quarter of their packets. First attempts mostly still go there, but retries do not.
+func TestRetry_AvoidsLossyCoordinator(t *testing.T) {
+	const puts, delay = 100, 25 * time.Millisecond
+	withLab(t, Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *Lab) {
+		replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), "default", "k"))(t).Preference
+		bucket := l.Node(replicas[2].Name).Process().Bucket("default")
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultSlow, Node: replicas[0].Name, Delay: delay, Loss: 0.25}))
+
+		delayedByAge := make(map[time.Duration]int)
+		for i := range puts {
+			for _, age := range []time.Duration{0, time.Second} {
+				began := time.Now()
+				_, err := bucket.Put(t.Context(), "k", nil, henge.WriteOptions{OpID: fmt.Sprint(i, "-", age), RetryAge: age})
+				if err != nil || time.Since(began) >= 2*delay {
+					delayedByAge[age]++
+				}
+				time.Sleep(time.Second)
+			}
+		}
+		if first, retries := delayedByAge[0], delayedByAge[time.Second]; first < puts/2 || retries > puts/5 {
+			t.Errorf("the lossy links have delayed %d first attempts and %d retries, of %d each", first, retries, puts)
+		}
+	})
+}
