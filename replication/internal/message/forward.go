@@ -35,7 +35,7 @@ type Forward struct {
 	MayHaveCopy bool                `json:"may_have_copy,omitempty"`
 	Successors  []request.Successor `json:"successors,omitempty"`
 
-	// Start is when the write's first attempt was received, if it has Successors or its bucket is linearizable.
+	// Start is when the write's first attempt was received, if it has Successors or may have a copy, or its bucket is linearizable.
 	Start causal.Stamp `json:"start,omitempty"`
 	// IsRetry means that the client has sent a write to a linearizable bucket before.
 	IsRetry bool `json:"is_retry,omitempty"`

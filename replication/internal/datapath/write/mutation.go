@@ -236,6 +236,9 @@ func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *
 		version.Stamp = min(version.Stamp, max(m.readAt, floor.Next()))
 	}
 
+	if since, keepsAny := m.keptSince(current); keepsAny {
+		version.Seen = &causal.Seen{Context: causal.NewContext(version.Stamp, olderSiblings(current, m.req.opID, since)...)}
+	}
 	if m.req.keepsExpiry(m.bucket) {
 		copiedExpiry = lineageLink{version.Dot, current.Revision()}
 	}

@@ -23,11 +23,14 @@ import (
 var mutationTime = time.UnixMilli(1_700_000_000_000)
 
 // keyHistory creates the mutations of one key in an lww bucket, with consecutive dots.
-type keyHistory struct{ dots uint64 }
+type keyHistory struct {
+	dots      uint64
+	failovers causal.Actor
+}
 
 func (h *keyHistory) nextDot(causal.Context) (causal.Dot, causal.Stamp, error) {
 	h.dots++
-	return causal.Dot{Actor: 1, Counter: h.dots}, causal.StampOf(mutationTime) + causal.Stamp(h.dots), nil
+	return causal.Dot{Actor: 1 + h.failovers, Counter: h.dots}, causal.StampOf(mutationTime) + causal.Stamp(h.dots), nil
 }
 
 // mutationOf returns a mutation whose operation ID is derived from its operation and value.
@@ -110,6 +113,52 @@ func TestDelete_RetryKeepsNewerValue(t *testing.T) {
 
 	if next, _, err := retry.apply(stale); err != nil || liveValue(next) != "new" {
 		t.Errorf("the value after the retried delete is %q, %v; want the later put", liveValue(next), err)
+	}
+}
+
+// A put is applied again by a node whose key has forgotten it, while another node has pinned it as replaced. The write that
+// had replaced it survives, also after a further retry, and any number of such puts leave two siblings.
+func TestPut_ForgottenRetryKeepsNewerValue(t *testing.T) {
+	var h keyHistory
+	putOf := func(value string) *mutation {
+		m := h.mutationOf(datapath.OpPut, value, request.WriteOptions{})
+		m.bucket.Policy = ring.PolicySiblings
+		m.level = ring.Level
+		m.now = mutationTime.Add(time.Second)
+		return m
+	}
+	run := func(m *mutation, stored *causal.Object) *causal.Object {
+		next, _, err := m.run(stored, applyAndComplete)
+		must.Do(t, err)
+		return next
+	}
+	retry := func(value string, stored *causal.Object) *causal.Object {
+		m := putOf(value)
+		m.mayHaveCopy = true
+		return run(m, stored)
+	}
+
+	current := run(putOf("x"), nil)
+	isolated := retry("x", current)
+	for _, value := range "abcdefgh" {
+		current = run(putOf(string(value)), current)
+	}
+
+	// The retries have another coordinator, and a third one stores a concurrent delete.
+	h.failovers++
+	concurrent := causal.Write{Dot: causal.Dot{Actor: 3, Counter: 1}, Seen: &causal.Seen{}, Tombstone: true}
+	for attempt := range 2 {
+		current = retry("x", current)
+		if got := liveValue(causal.Join(current, isolated).Put(concurrent)); got != "h" {
+			t.Errorf("after retry %d, the value is %q, want h", attempt+1, got)
+		}
+	}
+
+	for _, value := range "ijkl" {
+		current = retry(string(value), current)
+	}
+	if len(current.Siblings) != 2 {
+		t.Errorf("the retries have left %d siblings, want 2", len(current.Siblings))
 	}
 }
 

@@ -97,6 +97,31 @@ func (wp *Path) countEviction(before, after *causal.Object) {
 	}
 }
 
+// keptSince returns the time from which a blind put must leave versions as its siblings, or false if it may replace all.
+//
+// A key that has had too many writes since the put began may have forgotten an earlier attempt. An unreachable node can
+// then have a pin that shows the put as replaced. That pin would hide the new version, and whatever this had replaced would
+// be lost with it. Only the newest value is kept, or the retries on a hot key would reach the limit on siblings.
+func (m *mutation) keptSince(o *causal.Object) (since causal.Stamp, keepsAny bool) {
+	req := m.req
+	isRetriedPut := m.mayHaveCopy && req.isBlind() && !req.isDelete()
+	if !isRetriedPut || o == nil || o.Policy != causal.Siblings {
+		return 0, false
+	}
+
+	// Timestamps in the future say nothing about the order.
+	if o.RemembersSince(req.start) || !o.RemembersSince(causal.StampOf(m.now)) {
+		return 0, false
+	}
+
+	for _, s := range o.Siblings {
+		if !isSameWrite(s.Op, req.opID) {
+			since = max(since, s.Stamp)
+		}
+	}
+	return since, since >= req.start
+}
+
 // checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
 // of its batch. Another run of the batch has then passed this write, which may have failed there. It therefore counts as
 // successful only if the first copy shows its effect, or if it could have none by now.
