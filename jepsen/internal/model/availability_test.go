@@ -157,6 +157,18 @@ func TestLiveness_Bound(t *testing.T) {
 	}
 }
 
+// A wrong clock excuses a call through another node only if no second correct clock outvotes it.
+func TestLiveness_WrongClock(t *testing.T) {
+	wrong := evidence.Fault{Kind: "clock", Nodes: []string{"n2"}, To: time.Hour, Offset: time.Hour}
+	call := newCall("n1", 110, "not_ready")
+	call.Quorums.W = 1
+
+	for nodes, want := range map[int]allowance{2: disputedTime, 3: ""} {
+		m := New(&Recorder{}, Options{Faults: []evidence.Fault{wrong}, Views: fiveViews(nil, nil)[:nodes]})
+		checkExemption(t, m.CheckLiveness([]*Call{call}), want)
+	}
+}
+
 // A scan needs the primaries of every partition, and a get only those of its own.
 func TestLiveness_ScanNeedsAllPartitions(t *testing.T) {
 	views := fiveViews(nil, nil)

@@ -15,4 +15,7 @@
 //
 // An acknowledged write has taken effect by the end of its call, however often it was sent. This and the other rules are
 // relaxed only by the allowances in allowances.go, whose use [Model.CountExcused] reports.
+//
+// Availability is judged for single attempts, and by [Model.CheckLiveness] for calls that retry. Both use one definition
+// of the nodes that a request needs, side.canServe, and the exemptions in exemptions.go.
 package model
