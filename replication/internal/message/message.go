@@ -206,7 +206,8 @@ func DecodeReadResponse(b []byte) (*ReadResponse, error) {
 // EncodeAckFlags encodes the flags of a write's ack: whether the write has been fsynced, and whether the replica has
 // versions that the sender has not seen.
 func EncodeAckFlags(synced, hasConcurrent bool) []byte {
-	return []byte{bitIf(synced, ackSynced) | bitIf(hasConcurrent, ackHasConcurrent)}
+	ack := make([]byte, 0, 1+longTrailerLen) // so that AppendEpochs need not grow it
+	return append(ack, bitIf(synced, ackSynced)|bitIf(hasConcurrent, ackHasConcurrent))
 }
 
 // Ack returns the response to a replicated write that has been applied: a flags byte followed, if the sender requested
