@@ -113,9 +113,10 @@ func TestClient_OutageDoesNotSpread(t *testing.T) {
 			return ""
 		}
 		unavailable, available := keyWithFaultyReplicas(2), keyWithFaultyReplicas(1)
-		l.Node("n4").Kill()
-		l.Node("n5").SlowDisk(5 * time.Second)
-		defer l.Node("n5").SlowDisk(0)
+		for _, n := range l.Nodes()[3:] {
+			n.SlowDisk(5 * time.Second)
+			defer n.SlowDisk(0)
+		}
 
 		var puts sync.WaitGroup
 		for range 100 {
