@@ -1,6 +1,7 @@
 package henge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -37,7 +38,7 @@ func (n *Node) runLeave(ctx context.Context, leave func(context.Context) error) 
 	defer cancel()
 
 	if err := leave(ctx); err != nil {
-		return fmt.Errorf("leave the cluster: %w", err)
+		return fmt.Errorf("leave the cluster: %w", cmp.Or(n.Err(), err)) // a stop can fail a proposal before it ends ctx
 	}
 	n.member.MarkIfLeft() // the caller may close the node before the membership loop would do this
 	return nil
