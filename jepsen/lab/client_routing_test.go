@@ -68,7 +68,13 @@ func TestClient_FindsSideWithQuorum(t *testing.T) {
 	forKeysWithoutQuorum(t, split, func(t *testing.T, bucket *client.Bucket, key string) {
 		must.Get(bucket.Put(t.Context(), key, nil, strictWrite))(t)
 		must.Get(bucket.Get(t.Context(), key, henge.ReadOptions{Strict: henge.On}))(t)
+
+		// Each node that a batch tries in vain costs it half a second.
+		began := time.Now()
 		must.Do(t, bucket.Batch(t.Context(), []henge.Item{{Put: key}}, henge.BatchOptions{Strict: henge.On})[0].Err)
+		if took := time.Since(began); took > 1500*time.Millisecond {
+			t.Errorf("the batch for %s took %v of virtual time", key, took)
+		}
 	})
 }
 

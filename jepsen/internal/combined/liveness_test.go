@@ -116,7 +116,10 @@ func (s *simulation) runCallers(log *slog.Logger) {
 
 	load, cancel := context.WithTimeout(s.ctx, max(s.callsEnd, runLength))
 	defer cancel()
-	s.calls = callers.Run(s.ctx, load, options)
+	calls := callers.Run(s.ctx, load, options)
+	if s.ctx.Err() == nil { // an aborted run cancels its calls
+		s.calls = calls
+	}
 	if err := goClient.Close(); err != nil {
 		s.AddAnomaly("recovers", nil, "close the callers' client: %v", err)
 	}

@@ -95,8 +95,9 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 
 	m := model.New(&s.Recorder, s.modelOptions(out.Faults))
 	out.History, out.Report = m.Check(l.History.History())
+	out.Report = append(out.Report, m.CheckLiveness(s.calls))
 	if runErr == nil {
-		out.Report = append(out.Report, checker.Converged(dumps, nil), m.CheckLiveness(s.calls))
+		out.Report = append(out.Report, checker.Converged(dumps, nil))
 	}
 	if c.causal != nil {
 		out.Report = model.MergeResults(out.Report, "causal ", append(m.CheckCausal(l.History.History()), s.quiescence...)...)
