@@ -108,10 +108,16 @@ func (m *Join) Append(b []byte) []byte {
 
 // DecodeJoin is the inverse of Encode. It rejects an object whose values were stripped.
 func DecodeJoin(b []byte) (*Join, error) {
-	m := new(Join)
+	// Every replicated write is decoded here, so the message and its object share one allocation.
+	decoded := new(struct {
+		join   Join
+		object causal.Object
+	})
+
+	m := &decoded.join
 	object, err := m.DecodeHeader(b)
 	if err == nil {
-		err = m.DecodeObject(object, new(causal.Object))
+		err = m.DecodeObject(object, &decoded.object)
 	}
 	if err != nil {
 		return nil, err
