@@ -217,6 +217,12 @@ func (p *List) NeedsDistantReplica(quorum int) bool {
 	return len(p.Distant) > 0 && quorum > p.nearby
 }
 
+// FarthestOfQuorum returns the most distant replica that the nearest quorum of the given size includes. It requires
+// NeedsDistantReplica.
+func (p *List) FarthestOfQuorum(quorum int) ring.NodeID {
+	return p.Distant[min(quorum-p.nearby, len(p.Distant))-1]
+}
+
 // SkipDownReplicas moves the replicas that are down from p.up to p.down. A request that has already had to resort to a
 // fallback calls it, so that its next step does not wait for the same nodes again.
 func (loc *Locator) SkipDownReplicas(p *List) {

@@ -131,10 +131,13 @@ func (r *register) collectPromises(ctx context.Context) error {
 func (r *register) isTooLateToPropose(ctx context.Context) bool {
 	wp, p := r.writes, &r.route.Placement
 	deadline, hasDeadline := ctx.Deadline()
-	if !hasDeadline || !p.NeedsDistantReplica(ballot.Majority(p.Replicas)) {
+	majority := ballot.Majority(p.Replicas)
+	if !hasDeadline || !p.NeedsDistantReplica(majority) {
 		return false
 	}
-	return time.Until(deadline) < 2*wp.dispatcher.FarthestReplica(p) && len(wp.registerLocks.queuedWrites(r.route.Key)) > 1
+
+	roundTrip := wp.Peers.Distance(p.FarthestOfQuorum(majority))
+	return time.Until(deadline) < 2*roundTrip && len(wp.registerLocks.queuedWrites(r.route.Key)) > 1
 }
 
 // acceptLocally begins the second phase with this node's own vote. It calls propose under the key lock.
