@@ -86,9 +86,10 @@ func (t *testRun) sampleViews(ctx context.Context) (err error) {
 				continue
 			}
 
-			// A node that a fault has just struck is asked again at the next sample.
+			// If a fault has just struck the node, the next sample repeats the request.
 			if ids[n.Name()] == 0 {
-				if layout, ids, err = describeLayout(context.WithoutCancel(ctx), n.client); err != nil {
+				layout, ids, err = describeLayout(context.WithoutCancel(ctx), n.client)
+				if err != nil {
 					continue
 				}
 			}

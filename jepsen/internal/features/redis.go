@@ -3,7 +3,6 @@ package features
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -22,6 +21,11 @@ const redisTimeout = 3 * time.Second
 
 // errNotApplied is the outcome of a command whose reply says that it changed nothing.
 var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPrecondition)
+
+// replyError is an error that a Redis client receives, which has a text but no code.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
 
 // useRedis prepares the session for Redis commands, which have no options and go to the session's node.
 func (c *session) useRedis(bucket string) {
@@ -73,7 +77,7 @@ func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) 
 
 	replies := bufio.NewReader(conn)
 	if _, err := readReply(replies); err != nil {
-		return fmt.Errorf("AUTH: %v", err) //nolint:errorlint // it says nothing about the outcome of the command
+		return fmt.Errorf("AUTH: %w", replyError(err.Error())) // err says nothing about the outcome of the command
 	}
 	return read(replies)
 }
@@ -89,9 +93,9 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 	kind, text := line[0], strings.TrimSpace(line[1:])
 	switch {
 	case kind == '-' && strings.HasSuffix(text, "not stored"):
-		return nil, fmt.Errorf("%w: %s", henge.ErrNotReady, text)
+		return nil, fmt.Errorf("%w: %w", henge.ErrNotReady, replyError(text))
 	case kind == '-':
-		return nil, errors.New(text)
+		return nil, replyError(text)
 	case kind != '$':
 		return []byte(text), nil
 	}

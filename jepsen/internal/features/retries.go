@@ -119,8 +119,9 @@ func (c *session) recordRequest(o *model.Operation, err error) {
 
 // codeOf is like request.CodeOf, but also classifies Redis replies, which have only an error's text.
 func codeOf(err error) string {
+	reply, _ := errors.AsType[replyError](err)
 	for _, sentinel := range []error{henge.ErrNoReplica, henge.ErrWriteConflict, henge.ErrContextRequired, henge.ErrNoBucket} {
-		if errors.Is(err, sentinel) || strings.Contains(err.Error(), sentinel.Error()) {
+		if errors.Is(err, sentinel) || strings.Contains(string(reply), sentinel.Error()) {
 			return request.CodeOf(sentinel)
 		}
 	}

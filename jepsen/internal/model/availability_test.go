@@ -136,7 +136,7 @@ func newCall(node string, ended float64, code string) *Call {
 	}
 }
 
-// The bound runs from when a call has its nodes, and applies to successes and unknown outcomes too.
+// The bound runs from when a call has its nodes, and applies to successes too.
 func TestLiveness_Bound(t *testing.T) {
 	m := New(&Recorder{}, Options{Faults: []evidence.Fault{split(99, 100)}, Views: fiveViews(nil, nil)})
 	for name, tc := range map[string]struct {
@@ -148,12 +148,37 @@ func TestLiveness_Bound(t *testing.T) {
 		"in time after reconnecting": {newCall("n4", 109, ""), checker.Valid},
 		"late after reconnecting":    {newCall("n4", 109.5, ""), checker.Invalid},
 		"gives up":                   {newCall("n1", 101, "no_bucket"), checker.Invalid},
-		"conflict":                   {newCall("n1", 101, "write_conflict"), checker.Valid},
-		"late conflict":              {newCall("n1", 106, "write_conflict"), checker.Invalid},
 	} {
 		if got := m.CheckLiveness([]*Call{tc.call}); got.Valid != tc.want {
 			t.Errorf("%s: got %v, want %s", name, got, tc.want)
 		}
+	}
+}
+
+// A call may report a conflict only in time, and only if its kind of write can have one.
+func TestLiveness_WriteConflict(t *testing.T) {
+	crash := []evidence.Fault{lasting("kill", 0, "n3")}
+	for name, tc := range map[string]struct {
+		op     Operation
+		faults []evidence.Fault
+		ended  float64
+		want   allowance
+	}{
+		"plain put":                    {Operation{F: history.Put}, crash, 101, ""},
+		"conditional put":              {Operation{F: history.Put, IsConditional: true}, nil, 101, unknownWinner},
+		"late conditional put":         {Operation{F: history.Put, IsConditional: true}, nil, 106, ""},
+		"increment during a fault":     {Operation{F: history.Update}, crash, 101, unknownWinner},
+		"linearizable during a fault":  {Operation{F: history.Put, IsOnRegister: true}, crash, 101, unknownWinner},
+		"linearizable without a fault": {Operation{F: history.Put, IsOnRegister: true, IsConditional: true}, nil, 101, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			call := newCall("n1", tc.ended, "write_conflict")
+			tc.op.Bucket, tc.op.Key = LWWBucket, "k"
+			call.Ops[0] = &tc.op
+
+			m := New(&Recorder{}, Options{Faults: tc.faults, Views: fiveViews(nil, nil)})
+			checkExemption(t, m.CheckLiveness([]*Call{call}), tc.want)
+		})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -37,7 +38,7 @@ func (m *Model) CheckLiveness(calls []*Call) checker.Result {
 	for _, call := range calls {
 		since, exemption := m.findWindow(call)
 		isLate := call.Ended-since > CallBound
-		if exemption == "" && !isLate && call.hasError(request.ErrWriteConflict) {
+		if exemption == "" && !isLate && call.hasError(request.ErrWriteConflict) && m.mayConflict(call) {
 			exemption = unknownWinner
 		}
 
@@ -52,6 +53,18 @@ func (m *Model) CheckLiveness(calls []*Call) checker.Result {
 		}
 	}
 	return result
+}
+
+// mayConflict reports whether the outcome of a call can be undecidable. A conditional write can have a rival at any time,
+// but only a fault makes a counter or a linearizable key forget an earlier attempt.
+func (m *Model) mayConflict(call *Call) bool {
+	o := call.Ops[0]
+	if o.IsConditional && !o.IsOnRegister {
+		return true
+	}
+
+	needsHistory := o.F == history.Update || o.IsOnRegister && o.F != history.Get
+	return needsHistory && m.isDisturbed(call.Began, call.Ended, isAnyFault)
 }
 
 // findWindow returns the first time during a call from which it had its nodes for CallBound. If there is none, it returns
