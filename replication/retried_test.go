@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/testcluster"
@@ -69,6 +70,35 @@ func TestRetried_PinStopsLateAttempt(t *testing.T) {
 			t.Errorf("the key has %d pins, want only that of the retry", pins)
 		}
 	})
+}
+
+// A key has forgotten a put, whose retry replaces the later values. A client that has read the first attempt then writes
+// with that context, which must not remove the retry, because the client has seen none of those values.
+func TestRetried_ForgottenPutSurvivesOldContext(t *testing.T) {
+	for name, isStale := range map[string]bool{"current coordinator": false, "stale coordinator": true} {
+		t.Run(name, func(t *testing.T) {
+			inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+				if isStale {
+					c.disconnect(p[1], p[0], p[2])
+				}
+				must.Do(t, p[0].putRetried(t, key, p[0].attemptWithin(time.Second)))
+				old := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t).Context
+				p[0].overwrite(t, key, 8)
+				c.reconnect(p[1], p[2])
+
+				// A write that fails over does not read first, so a stale coordinator needs a follow-up.
+				w := must.Get(p[1].writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(retriedValue), p[1].attemptWithin(time.Second)))(t)
+				w.Outcome.MarkUnanswered()
+				must.Get(p[1].writes.Retry(t.Context(), w, p[1].writes.Coordinate))(t)
+				if got := p[1].writes.Counters.Overwrites.Load() > 0; got != isStale {
+					t.Fatalf("the retry had a follow-up: %v, want %v", got, isStale)
+				}
+
+				must.Get(p[1].coordinateOp(t.Context(), datapath.OpPut, key, "z", request.WriteOptions{Context: old}))(t)
+				p[2].expectValues(t, key, retriedValue, "z")
+			})
+		})
+	}
 }
 
 // Concurrent puts evict the records of two writes, which are then retried. A put that has read both must replace them.
@@ -627,6 +657,21 @@ func TestBatch_NeverStepsBack(t *testing.T) {
 			p[0].expectValues(t, named("created"), retriedValue)
 			p[0].expectValues(t, named("long"), laterValue)
 		}
+	})
+}
+
+// A batch whose first attempt was lost leaves only its last value, even if it has more puts than the key remembers.
+func TestBatch_ResentPutsLeaveLastValue(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		time.Sleep(2 * time.Second)
+		var items []request.Item
+		for i := range 100 {
+			value := fmt.Appendf(nil, `{"later":%d}`, 100-i)
+			items = append(items, request.Item{Put: key.Key, Value: value, Write: request.WriteOptions{RetryAge: time.Second}})
+		}
+
+		must.Do(t, errors.Join(p[1].runBatch(t, key.Bucket, items)...))
+		p[2].expectValues(t, key, laterValue)
 	})
 }
 

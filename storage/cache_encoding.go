@@ -32,6 +32,7 @@ const (
 	flagContentType
 	flagMeta
 	flagCopy
+	flagForgotten
 )
 
 // maxCachedHistory is the longest history of a linearizable key that is cached. A longer one is omitted like a value,
@@ -130,6 +131,10 @@ func appendSibling(dst []byte, ops []causal.Operation, s *causal.Sibling) []byte
 	if s.CopyOf != 0 {
 		flags |= flagCopy
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.CopyOf))
+	}
+	if s.Forgotten != 0 {
+		flags |= flagForgotten
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Forgotten))
 	}
 	dst[at] = flags
 	return dst
@@ -254,5 +259,8 @@ func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) 
 	}
 	if flags&flagCopy != 0 {
 		s.CopyOf = causal.Stamp(r.Uint64())
+	}
+	if flags&flagForgotten != 0 {
+		s.Forgotten = causal.Stamp(r.Uint64())
 	}
 }

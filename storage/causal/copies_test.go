@@ -88,12 +88,21 @@ func TestCopy_CoordinatorsRepeatOverEachOther(t *testing.T) {
 }
 
 func TestCopy_Encoding(t *testing.T) {
-	const want = "04" + "0000000000000001" + "02" + "07000000000000000000000000000000" + "0000000000000005" + "0000000000000003" + "00000000"
-	o := (*Object)(nil).Put(Write{Dot: Dot{1, 2}, Op: OpID{7}, Stamp: 5, CopyOf: 3, Policy: Siblings})
-	if got := hex.EncodeToString(o.Siblings[0].appendTo(nil)); got != want {
-		t.Errorf("the encoding is\n%s, want\n%s", got, want)
-	}
-	if decoded := must.Get(Decode(o.Append(nil)))(t); !decoded.sameState(o) {
-		t.Errorf("decoded %+v, want %+v", decoded, o)
+	const version = "0000000000000001" + "02" + "07000000000000000000000000000000" + "0000000000000005"
+	for _, tc := range []struct {
+		copyOf, forgotten Stamp
+		want              string
+	}{
+		{3, 0, "04" + version + "0000000000000003" + "00000000"},
+		{0, 2, "08" + version + "0000000000000002" + "00000000"},
+		{3, 2, "0c" + version + "0000000000000003" + "0000000000000002" + "00000000"},
+	} {
+		o := (*Object)(nil).Put(Write{Dot: Dot{1, 2}, Op: OpID{7}, Stamp: 5, CopyOf: tc.copyOf, Forgotten: tc.forgotten, Policy: Siblings})
+		if got := hex.EncodeToString(o.Siblings[0].appendTo(nil)); got != tc.want {
+			t.Errorf("the encoding is\n%s, want\n%s", got, tc.want)
+		}
+		if decoded := must.Get(Decode(o.Append(nil)))(t); !decoded.sameState(o) {
+			t.Errorf("decoded %+v, want %+v", decoded, o)
+		}
 	}
 }

@@ -135,7 +135,8 @@ func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 		}
 	}
 	for _, pin := range o.Pins {
-		if o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && o.isPinSuperseded(pin) {
+		canHide := o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && pin.Stamp > s.Forgotten
+		if canHide && o.isPinSuperseded(pin) {
 			return pin.Stamp, true
 		}
 	}

@@ -224,6 +224,7 @@ func (req *writeRequest) checkDocumentExpiry(current *causal.Object, live []caus
 // putVersion adds the one version of a put or delete.
 func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *causal.Object, copiedExpiry lineageLink, err error) {
 	version := m.newVersion(seen)
+	version.Forgotten = m.latestForgottenAttempt(current)
 	observed := m.observedContext(seen)
 	version.Dot, version.Stamp, err = m.nextDot(observed)
 	if err != nil {
@@ -236,9 +237,6 @@ func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *
 		version.Stamp = min(version.Stamp, max(m.readAt, floor.Next()))
 	}
 
-	if since, keepsAny := m.keptSince(current); keepsAny {
-		version.Seen = &causal.Seen{Context: causal.NewContext(version.Stamp, olderSiblings(current, m.req.opID, since)...)}
-	}
 	if m.req.keepsExpiry(m.bucket) {
 		copiedExpiry = lineageLink{version.Dot, current.Revision()}
 	}

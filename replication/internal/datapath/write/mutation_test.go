@@ -116,52 +116,6 @@ func TestDelete_RetryKeepsNewerValue(t *testing.T) {
 	}
 }
 
-// A put is applied again by a node whose key has forgotten it, while another node has pinned it as replaced. The write that
-// had replaced it survives, also after a further retry, and any number of such puts leave two siblings.
-func TestPut_ForgottenRetryKeepsNewerValue(t *testing.T) {
-	var h keyHistory
-	putOf := func(value string) *mutation {
-		m := h.mutationOf(datapath.OpPut, value, request.WriteOptions{})
-		m.bucket.Policy = ring.PolicySiblings
-		m.level = ring.Level
-		m.now = mutationTime.Add(time.Second)
-		return m
-	}
-	run := func(m *mutation, stored *causal.Object) *causal.Object {
-		next, _, err := m.run(stored, applyAndComplete)
-		must.Do(t, err)
-		return next
-	}
-	retry := func(value string, stored *causal.Object) *causal.Object {
-		m := putOf(value)
-		m.mayHaveCopy = true
-		return run(m, stored)
-	}
-
-	current := run(putOf("x"), nil)
-	isolated := retry("x", current)
-	for _, value := range "abcdefgh" {
-		current = run(putOf(string(value)), current)
-	}
-
-	// The retries have another coordinator, and a third one stores a concurrent delete.
-	h.failovers++
-	concurrent := causal.Write{Dot: causal.Dot{Actor: 3, Counter: 1}, Seen: &causal.Seen{}, Tombstone: true}
-	for attempt := range 2 {
-		current = retry("x", current)
-		if got := liveValue(causal.Join(current, isolated).Put(concurrent)); got != "h" {
-			t.Errorf("after retry %d, the value is %q, want h", attempt+1, got)
-		}
-	}
-
-	for _, value := range "ijkl" {
-		current = retry(string(value), current)
-	}
-	if len(current.Siblings) != 2 {
-		t.Errorf("the retries have left %d siblings, want 2", len(current.Siblings))
-	}
-}
-
 // A register repeats its verdict on a write, although the condition has since become true.
 func TestMutation_ProposeRepeatsVerdict(t *testing.T) {
 	var h keyHistory

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/causal/document"
@@ -97,29 +98,20 @@ func (wp *Path) countEviction(before, after *causal.Object) {
 	}
 }
 
-// keptSince returns the time from which a blind put must leave versions as its siblings, or false if it may replace all.
-//
-// A key that has had too many writes since the put began may have forgotten an earlier attempt. An unreachable node can
-// then have a pin that shows the put as replaced. That pin would hide the new version, and whatever this had replaced would
-// be lost with it. Only the newest value is kept, or the retries on a hot key would reach the limit on siblings.
-func (m *mutation) keptSince(o *causal.Object) (since causal.Stamp, keepsAny bool) {
+// latestForgottenAttempt returns causal.Sibling.Forgotten for a version of the write that is added to o. A write with a
+// causal context needs none, because its second version replaces no more than its first.
+func (m *mutation) latestForgottenAttempt(o *causal.Object) causal.Stamp {
 	req := m.req
-	isRetriedPut := m.mayHaveCopy && req.isBlind() && !req.isDelete()
-	if !isRetriedPut || o == nil || o.Policy != causal.Siblings {
-		return 0, false
+	isRetriedOverwrite := m.mayHaveCopy && req.clientContext == nil && !req.isDelete()
+	if !isRetriedOverwrite || conflictPolicy(m.bucket) != causal.Siblings || m.level < formatlevel.ForgottenAttempts {
+		return 0
 	}
 
-	// Timestamps in the future say nothing about the order.
-	if o.RemembersSince(req.start) || !o.RemembersSince(causal.StampOf(m.now)) {
-		return 0, false
+	// A follow-up takes the known versions into account, so their pins must still hide its copy.
+	if first := req.firstStampIn(o); first != 0 {
+		return min(o.LatestForgotten(), first-1)
 	}
-
-	for _, s := range o.Siblings {
-		if !isSameWrite(s.Op, req.opID) {
-			since = max(since, s.Stamp)
-		}
-	}
-	return since, since >= req.start
+	return o.LatestForgotten()
 }
 
 // checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
