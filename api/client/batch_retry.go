@@ -42,14 +42,22 @@ func (b *Bucket) awaitResends(ctx context.Context, op *operation, items []reques
 		return errors.Is(results[i].Err, request.ErrAttemptExpired) && !isCallError(results[i].Err)
 	}
 	isRetryable := func(i int) bool {
-		return items[i].Get == "" && request.Retryable(results[i].Err) && !isCallError(results[i].Err)
+		err := results[i].Err
+		if err == nil || isCallError(err) {
+			return false
+		}
+		maySucceed := request.Retryable(err) || items[i].Get != "" && op.plan.mayReachReplica(err, b.replicasOf(&items[i]))
+		return maySucceed && !isReadBeforeWrite(items, part, results, i)
 	}
 	expired := selectResends(items, part, hasExpired)
 	failed := selectResends(items, part, isRetryable)
 
-	// Any other item may have a copy that can be applied until the request's deadline. The wait for that grows with each
+	// Any other write may have a copy that can be applied until the request's deadline. The wait for that grows with each
 	// request, and so also serves as the backoff. The first resend to another node needs no other.
-	delay := op.liveUntil - b.c.now()
+	var delay time.Duration
+	if slices.ContainsFunc(failed, func(i int) bool { return items[i].Get == "" }) {
+		delay = op.liveUntil - b.c.now()
+	}
 	isFailover := !op.isResend && op.plan.hasUntried() && mayBeCutOff(len(part), failed, results)
 	if !isFailover {
 		delay = max(delay, op.hedgeDelay)
@@ -62,6 +70,17 @@ func (b *Bucket) awaitResends(ctx context.Context, op *operation, items []reques
 		return nil // the items keep their own errors
 	}
 	return failed
+}
+
+// isReadBeforeWrite reports whether item i is a get whose resend could observe a later write of the same request.
+func isReadBeforeWrite(items []request.Item, part []int, results []request.BatchResult, i int) bool {
+	key := items[i].Get
+	return key != "" && slices.ContainsFunc(part, func(j int) bool { return j > i && items[j].Key() == key && mayBeStored(&items[j], results[j].Err) })
+}
+
+// mayBeStored reports whether an item with the given result is a write that has, or may have, taken effect.
+func mayBeStored(item *request.Item, err error) bool {
+	return item.Get == "" && request.OutcomeOf(err) != request.None
 }
 
 // selectResends returns each key's items from the first one that has failed. Nodes up to version 0.6 go on after a failed

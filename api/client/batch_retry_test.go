@@ -147,3 +147,28 @@ func TestBatch_ResendsToAnotherNode(t *testing.T) {
 		}
 	})
 }
+
+// A get that has missed its quorum is resent to another node, unless it could then observe a later write of its batch.
+func TestBatch_ResendsGets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := openNode(t).Handler()
+		cutOff := &writeProxy{node: node, fault: func(_ int, w http.ResponseWriter, r *http.Request) {
+			for i, item := range must.Get(wire.ParseBatch(must.Get(io.ReadAll(r.Body))(t)))(t) {
+				var result request.BatchResult
+				if item.Get != "" {
+					result.Err = &request.QuorumError{}
+				}
+				must.Do(t, json.NewEncoder(w).Encode(wire.ResultOf(i, &item, result)))
+			}
+		}}
+
+		// The second node has no keys, so the last get also shows that the put was not resent.
+		items := []request.Item{{Get: "other"}, {Get: "k"}, {Put: "k"}, {Get: "k"}}
+		results := dialInBubble(t, cutOff, node).Bucket("default").Batch(t.Context(), items, request.BatchOptions{})
+		for i, want := range []error{request.ErrNotFound, request.ErrQuorum, nil, request.ErrNotFound} {
+			if !errors.Is(results[i].Err, want) {
+				t.Errorf("item %d returned %v, want %v", i, results[i].Err, want)
+			}
+		}
+	})
+}

@@ -120,9 +120,16 @@ func (p *nodePlan) recordRejection(err error) {
 	p.unreached = unreachedQuorum(err)
 }
 
-// recordFailedItems records that a node could not complete the items of a batch, of which the first has the given replicas.
-// The call tries those next, even if they are listed as down, because they may be across a network partition.
-func (p *nodePlan) recordFailedItems(replicas []*node) {
+// mayReachReplica reports whether err shows that a node has reached none of a key's replicas, one of which the call has
+// never tried.
+func (p *nodePlan) mayReachReplica(err error, replicas []*node) bool {
+	isNew := func(n *node) bool { return !slices.Contains(p.tried, n.nodeHealth) }
+	return errors.Is(err, request.ErrNoReplica) && slices.ContainsFunc(replicas, isNew)
+}
+
+// recordUnreached records that a node could not serve a key with the given replicas. The call tries those next, even if
+// they are listed as down, because they may be across a network partition.
+func (p *nodePlan) recordUnreached(replicas []*node) {
 	p.unreached = nil
 	for _, n := range replicas {
 		p.unreached = append(p.unreached, n.id)

@@ -356,6 +356,13 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		cl.c.checkIfCutOff(t.node, p)
 		return nil, false, nil
 	}
+
+	// A fallback's "not found" is the result of a read only if the client cannot reach the key's replicas either.
+	if !cl.op.write && cl.mayReachReplica(p, cl.replicas) && len(cl.attempts) < cl.attemptLimit() {
+		cl.recordUnreached(cl.replicas)
+		return nil, false, nil
+	}
+
 	// If another attempt may have been applied, a rejection that wrote nothing is not the outcome of the call.
 	if cl.mayHaveWritten() && p.WriteOutcome() != request.Unknown && !p.Final {
 		if errors.Is(p, request.ErrPrecondition) && cl.op.writesKeys() { // that attempt may be why the condition failed

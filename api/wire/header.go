@@ -180,3 +180,7 @@ func ParseMeta(s string, meta map[string]string) error {
 	}
 	return err
 }
+
+// GoAgent is the User-Agent of the Go client's scans and batches. It distinguishes that client from its older releases,
+// which mistake a short page for the end of a listing, or do not resend the gets of a batch.
+const GoAgent = "henge-go"

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -70,11 +71,51 @@ func TestClient_FindsSideWithQuorum(t *testing.T) {
 		must.Get(bucket.Get(t.Context(), key, henge.ReadOptions{Strict: henge.On}))(t)
 
 		// Each node that a batch tries in vain costs it half a second.
-		began := time.Now()
-		must.Do(t, bucket.Batch(t.Context(), []henge.Item{{Put: key}}, henge.BatchOptions{Strict: henge.On})[0].Err)
-		if took := time.Since(began); took > 1500*time.Millisecond {
-			t.Errorf("the batch for %s took %v of virtual time", key, took)
+		for _, item := range []henge.Item{{Put: key}, {Get: key}} {
+			began := time.Now()
+			must.Do(t, bucket.Batch(t.Context(), []henge.Item{item}, henge.BatchOptions{Strict: henge.On})[0].Err)
+			if took := time.Since(began); took > 1500*time.Millisecond {
+				t.Errorf("the batch for %s took %v of virtual time", key, took)
+			}
 		}
+	})
+}
+
+// A node that is cut off from a key's replicas finds no value. The client then reads from those, if it can reach them.
+func TestClient_FindsUnreachedReplica(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 7, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		seed := l.Node("n1").Process()
+		var key string
+		replicas := []string{"n1"}
+		for i := 0; slices.Contains(replicas, "n1"); i++ {
+			key = fmt.Sprint("key-", i)
+			list := must.Get(seed.Explain(t.Context(), "default", key))(t).Preference
+			replicas = []string{list[0].Name, list[1].Name, list[2].Name}
+		}
+		must.Get(seed.Bucket("default").Put(t.Context(), key, nil, henge.WriteOptions{W: henge.All}))(t)
+
+		l.Net.Split(replicas, slices.DeleteFunc(l.Names(), func(name string) bool { return slices.Contains(replicas, name) }))
+		time.Sleep(15 * time.Second)
+
+		expectReads := func(want error) {
+			t.Helper()
+			c, closeClient := newRoutingClient(t, l)
+			defer closeClient()
+			bucket := c.Bucket("default")
+
+			began := time.Now()
+			_, err := bucket.Get(t.Context(), key, henge.ReadOptions{})
+			batchErr := bucket.Batch(t.Context(), []henge.Item{{Get: key}}, henge.BatchOptions{})[0].Err
+			if took := time.Since(began); !errors.Is(err, want) || !errors.Is(batchErr, want) || took > 1500*time.Millisecond {
+				t.Errorf("after %v of virtual time, the get returned %v and the batch %v, want %v", took, err, batchErr, want)
+			}
+		}
+		expectReads(nil)
+
+		for _, name := range replicas {
+			l.Node(name).PowerOff(100)
+		}
+		expectReads(henge.ErrNoReplica)
 	})
 }
 
@@ -181,6 +222,24 @@ func TestBatch_ReportsCurrentTime(t *testing.T) {
 		got, want := response.Header().Get(wire.Time), fmt.Sprint(time.Now().UnixMilli())
 		if response.Code != http.StatusOK || got != want {
 			t.Errorf("got status %d and the time %q, want %s: %s", response.Code, got, want, response.Body)
+		}
+	})
+}
+
+// The Go client of release 0.9.0 resends no gets, so a node retries those itself, even beyond the attempt's deadline.
+func TestBatch_GetWaitsForQuorum(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		n := l.Node("n1").Process()
+		must.Get(n.Bucket("default").Put(t.Context(), "k", []byte("tea"), henge.WriteOptions{}))(t)
+		l.Net.Split(l.Names()[:1], l.Names()[1:])
+		time.AfterFunc(1500*time.Millisecond, func() { l.Net.Heal() })
+
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/v1/buckets/default/batch?strict=true", strings.NewReader(`{"get":"k"}`))
+		r.Header.Set("Attempt-Deadline", fmt.Sprint(time.Now().Add(time.Second).UnixMilli()))
+		w := httptest.NewRecorder()
+		n.Handler().ServeHTTP(w, r)
+		if !strings.Contains(w.Body.String(), `"tea"`) {
+			t.Errorf("the response is %d %s, want the value", w.Code, w.Body)
 		}
 	})
 }

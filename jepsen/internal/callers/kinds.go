@@ -49,6 +49,7 @@ var allKinds = append([]kind{
 	{name: "merge", f: history.Update, buckets: []string{documentBucket}, send: merge, keys: 1},
 	{name: "create", f: history.Put, buckets: Buckets, send: put, keys: 1, isCreate: true},
 	{name: "batch", f: history.Put, buckets: Buckets, send: putBatch, keys: 3},
+	{name: "batch of gets", f: history.Get, buckets: Buckets, send: getBatch, keys: 3},
 	{name: "scan", f: history.Get, buckets: Buckets, send: scan},
 	{name: "query", f: history.Get, buckets: indexedBuckets, send: query},
 }, busyKinds...)
@@ -94,6 +95,11 @@ const initialValue = `{"count":0}`
 
 func get(ctx context.Context, b kv.ExtendedBucket, ops []*model.Operation, _ henge.WriteOptions) error {
 	_, err := b.Get(ctx, ops[0].Key, henge.ReadOptions{})
+	return readFailure(err)
+}
+
+// readFailure returns the error of a get, or nil if that shows the key to be absent.
+func readFailure(err error) error {
 	switch {
 	case errors.Is(err, henge.ErrNoReplica): // the key may exist, so this is no result yet
 		return henge.ErrNoReplica
@@ -136,6 +142,20 @@ func putBatch(ctx context.Context, b kv.ExtendedBucket, ops []*model.Operation, 
 	for _, result := range b.Batch(ctx, items, henge.BatchOptions{RetryAge: options.RetryAge}) {
 		if result.Err != nil {
 			return result.Err
+		}
+	}
+	return nil
+}
+
+func getBatch(ctx context.Context, b kv.ExtendedBucket, ops []*model.Operation, _ henge.WriteOptions) error {
+	var items []henge.Item
+	for _, o := range ops {
+		items = append(items, henge.Item{Get: o.Key})
+	}
+
+	for _, result := range b.Batch(ctx, items, henge.BatchOptions{}) {
+		if err := readFailure(result.Err); err != nil {
+			return err
 		}
 	}
 	return nil
