@@ -72,18 +72,29 @@ func (f *forwardRound) markSent(call *fanout.Call) {
 		f.copies.sent(forwardedCopy{})
 		return
 	}
-	f.copies.sent(forwardedCopy{deadline: f.copyDeadline(call.Started.Add(times.lifetime)), isUnpinned: !f.write.Outcome.MayHaveCopy()})
+	f.copies.sent(forwardedCopy{deadline: f.chooseCopyDeadline(call, times.lifetime), isUnpinned: !f.write.Outcome.MayHaveCopy()})
 }
 
-// copyDeadline returns the time from which a coordinator must not apply the write: when we may fail over to another or, for
-// the last candidate, when the client gives up.
-func (f *forwardRound) copyDeadline(failoverAt time.Time) causal.Stamp {
+// chooseCopyDeadline returns the time from which a call's coordinator must not apply the write: when we may fail over to
+// another or, for the only candidate, when the client gives up.
+//
+// The last of several candidates first has only the failover budget, because if it stays silent, no other attempt can be
+// acknowledged until its copy has expired. If it proves to be merely slow, its next call has all the remaining time.
+func (f *forwardRound) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) causal.Stamp {
 	d := f.Dispatcher
 	deadline := min(d.ClusterTime.DeadlineTimestamp(f.write.Deadline()), f.write.AttemptDeadline())
-	if !f.candidates.hasNext() {
+	started := d.ClusterTime.Now().Add(call.Started.Sub(d.Clock.Now()))
+	if f.candidates.hasNext() {
+		return min(deadline, causal.StampOf(started.Add(lifetime)))
+	}
+
+	limit := causal.StampOf(started.Add(max(lifetime, f.budget)))
+	hasMissedLimit := f.limitedCall != nil && f.limitedCall.State == quorum.Failed
+	if call.Tag == 0 || hasMissedLimit || limit >= deadline {
 		return deadline
 	}
-	return min(deadline, causal.StampOf(d.ClusterTime.Now().Add(failoverAt.Sub(d.Clock.Now()))))
+	f.limitedCall = call
+	return limit
 }
 
 // markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.

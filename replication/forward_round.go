@@ -38,6 +38,7 @@ type forwardRound struct {
 	budget         time.Duration // see fanout.Dispatcher.FailoverBudget
 	failoverAt     time.Time     // when a write stops waiting for a silent coordinator; a fraction of budget
 	slowFailoverAt time.Time     // the same for one that is working; a fraction of the timeout
+	limitedCall    *fanout.Call  // to the last candidate, if its copy expires before the request; see chooseCopyDeadline
 
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
@@ -233,9 +234,14 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	return failoverError{reply.Err}
 }
 
-// handleMissedDeadline gives a coordinator another attempt. If the budget was too short for a conditional write, that comes
-// next and has the time that the timeout allows, because the other candidates would be no faster.
+// handleMissedDeadline gives a coordinator another attempt. If the budget was too short for the last candidate or for a
+// conditional write, that comes next and has the time that the timeout allows, because no other candidate would be faster.
 func (f *forwardRound) handleMissedDeadline(call *fanout.Call) {
+	if call == f.limitedCall {
+		f.candidates.retryNext(call.Member)
+		return
+	}
+
 	isAwaited := f.write.Plan.WaitsForCoordinator && call.Tag == len(f.Calls)-1
 	hasMoreTime := f.failoverAt.Before(f.slowFailoverAt) && f.Dispatcher.Clock.Now().Before(f.slowFailoverAt)
 	if isAwaited && hasMoreTime && !f.hasSteppedAside(call) {
@@ -392,12 +398,12 @@ func (f *forwardRound) AvoidSilentNodes(silent *fanout.Call) {
 	f.candidates.tryDownNodesLast(f.Dispatcher.Health.Up)
 }
 
-// ShouldStopWaiting reports whether the last candidate has rejected the request after its partition has moved. The silent
-// candidates would do the same, so the remaining time is better spent on the new replicas.
+// ShouldStopWaiting reports whether the remaining time is better spent on another round: because a candidate has recovered,
+// or because the last one has rejected the request after its partition has moved, as the silent ones would too.
 func (f *forwardRound) ShouldStopWaiting() bool {
 	p := &f.Route.Placement
 	isRejected := errors.Is(f.lastErr, request.ErrNotReady) && f.Calls[len(f.Calls)-1].State == quorum.Failed
-	return isRejected && f.Dispatcher.Peers.LayoutChangedSince(p.State, p.Partition)
+	return isRejected && f.Dispatcher.Peers.LayoutChangedSince(p.State, p.Partition) || f.ShouldRestart()
 }
 
 // isPartitioned reports whether several of the request's candidates are down, while enough are left for its quorum. A

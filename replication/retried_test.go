@@ -304,8 +304,8 @@ func TestRetried_LateSuccessThroughRelay(t *testing.T) {
 	})
 }
 
-// The first coordinator succeeds while the last candidate has the put too. That copy could be applied until the request
-// times out, so the acknowledgement follows its response.
+// The first coordinator succeeds while the last candidate has the put too. That copy can still be applied for a long
+// time, so the acknowledgement follows its response.
 func TestRetried_ResponseEndsLastCopy(t *testing.T) {
 	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.isolateAndMarkDown(p[3], p[1])
@@ -322,6 +322,32 @@ func TestRetried_ResponseEndsLastCopy(t *testing.T) {
 		replication.Release()
 
 		must.Do(t, resultAfterRelease(t, result, failover))
+	})
+}
+
+// After a failover, every message takes longer than the failover budget to reach the last candidate. The put succeeds
+// with one more message, because its timeout allows for that.
+func TestRetried_SlowLastCandidateGetsWholeTimeout(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		n := p[3]
+		w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(retriedValue), request.WriteOptions{Timeout: time.Minute}))(t)
+		p[0].stop()
+		time.Sleep(time.Second) // until its connections have closed
+
+		hold := n.machine.Hold(message.MethodForward)
+		f := n.newWriteForward(t.Context(), w, []ring.NodeID{p[0].self, p[1].self}, candidate{})
+		result := make(chan error, 1)
+		go func() { result <- f.run().Err }()
+		for range 2 {
+			time.Sleep(2 * request.DefaultTimeout)
+			hold.Release()
+			hold = n.machine.Hold(message.MethodForward)
+		}
+		hold.Release()
+
+		if err := <-result; err != nil || len(f.Calls) != 3 {
+			t.Errorf("the put returned %v after %d calls, want a success after 3", err, len(f.Calls))
+		}
 	})
 }
 

@@ -334,6 +334,9 @@ func (r *Round) RunUntilQuorum(ctx context.Context) error {
 				r.MarkUnfinished(request.ErrTimeout)
 				return request.ErrQuorum
 			}
+			if step.Stalled && step.Deadline.IsZero() {
+				step.Deadline = r.Dispatcher.Clock.Now().Add(RecoveryCheckInterval)
+			}
 			r.AwaitResponse(ctx, step, r.Plan.MissingResponses())
 		case quorum.Abort:
 			if !r.Dispatcher.Clock.Now().Before(r.Deadline) {

@@ -57,21 +57,48 @@ func (r *Round) ProbeCandidates() {
 	r.hasProbed = true
 
 	for id := range r.Dispatcher.Candidates(&r.Route.Placement, r.Plan.Strict) {
-		if !slices.ContainsFunc(r.Calls, func(call *Call) bool { return call.Node == id }) {
+		if !r.hasCalled(id) {
 			r.Dispatcher.Health.Suspect(id)
 		}
 	}
 }
 
-// ShouldStopWaiting reports whether a round on behalf of another node waits only for nodes that have been down for
-// longer than a probe takes. That node may still reach them, but it waits for as long as we complete its other writes.
+// ShouldStopWaiting reports whether the round waits only for nodes that are down, although another attempt may succeed.
+// A node that has forwarded the request may still reach them, but it waits for as long as we complete its other writes.
 func (r *Round) ShouldStopWaiting() bool {
+	return r.Route.MayBeForwarded() && r.awaitsOnlyDownNodes() || r.ShouldRestart()
+}
+
+// RecoveryCheckInterval is how often a round that lacks nodes checks whether one has recovered. A restart must fall
+// within placement.HealthChangeWindow, or the request is not retried.
+const RecoveryCheckInterval = placement.HealthChangeWindow / 4
+
+// ShouldRestart reports whether the round waits only for nodes that are down, while one that it has skipped or could not
+// reach is up again. It would otherwise last until its deadline, because no probes close a silent bulk connection.
+func (r *Round) ShouldRestart() bool {
+	isReachableAgain := func(call *Call) bool {
+		return call.Result == request.ResultUnreachable && r.Dispatcher.Health.Up(call.Node)
+	}
+	canServeAgain := func(id ring.NodeID) bool {
+		return id != r.Dispatcher.Self && !r.hasCalled(id) && r.Dispatcher.Peers.CanServe(id, r.Route.Placement.Partition)
+	}
+
+	hasRecoveredNode := slices.ContainsFunc(r.Calls, isReachableAgain) || slices.ContainsFunc(r.Plan.Down, canServeAgain)
+	return hasRecoveredNode && r.awaitsOnlyDownNodes()
+}
+
+func (r *Round) hasCalled(id ring.NodeID) bool {
+	return slices.ContainsFunc(r.Calls, func(call *Call) bool { return call.Node == id })
+}
+
+// awaitsOnlyDownNodes reports whether the nodes of all outstanding calls have been down for longer than a probe takes.
+func (r *Round) awaitsOnlyDownNodes() bool {
 	mayRespond := func(call *Call) bool {
 		h := r.Dispatcher.Health
 		mayBeUp := h.Up(call.Node) || h.IsBrieflyUnresponsive(call.Node)
 		return call.State == quorum.Pending || call.State == quorum.Unresponsive && mayBeUp
 	}
-	return r.Route.MayBeForwarded() && !slices.ContainsFunc(r.Calls, mayRespond)
+	return !slices.ContainsFunc(r.Calls, mayRespond)
 }
 
 // SpareNodes returns further nodes that the request can try in order to reach its quorum, best first: replicas that

@@ -83,7 +83,7 @@ func (wp *Path) AwaitOtherCopies(ctx context.Context, w *Operation) error {
 		return nil
 	}
 
-	// The last candidate's copy expires together with ctx.
+	// The last candidate's copy can expire together with ctx.
 	w.Slot.Yield()
 	if err := clock.Sleep(ctx, wp.Clock, w.Outcome.liveUntil.Sub(wp.Clock.Now())); err != nil && isLive() {
 		return MayBeWritten(wp.Lifecycle.ContextErr(ctx))
