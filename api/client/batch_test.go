@@ -146,7 +146,7 @@ func TestBatch_SplitPreservesKeyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := openNode(t).Handler()
 		var hasServedFirstPart atomic.Bool
-		b := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		options := serveInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.ContentLength > 10_000 {
 				time.Sleep(100 * time.Millisecond)
 				hasServedFirstPart.Store(true)
@@ -157,7 +157,10 @@ func TestBatch_SplitPreservesKeyOrder(t *testing.T) {
 				}
 			}
 			node.ServeHTTP(w, r)
-		})).Bucket("b")
+		}))
+		options.Pinned = true
+		options.Attempts = 1 // bypasses the send window, which can order the parts too
+		b := openClient(t, options).Bucket("b")
 
 		// A client's first calls can wait for each other, which would order the parts by chance.
 		must.Get(b.Put(t.Context(), "0", nil, henge.WriteOptions{}))(t)

@@ -187,6 +187,32 @@ func TestUnique_RivalAtEachRequest(t *testing.T) {
 	}
 }
 
+// Whenever a caller is about to claim a value, a rival begins the same update, and gives up before its own claims.
+func TestUnique_AgreeingRivalsKeepIntent(t *testing.T) {
+	withNamedAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
+		must.Do(t, accounts.Create(t.Context(), "a", accountWith("v", "w")))
+		update := func(ctx context.Context, beforeClaim func()) error {
+			stepped := accounts
+			stepped.Claims = steppedBucket{accounts.Claims, beforeClaim}
+			return stepped.Update(ctx, "a", func(account, bool) (account, error) { return accountWith("x", "y"), nil })
+		}
+
+		var abandoned atomic.Int32
+		must.Do(t, update(t.Context(), func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if errors.Is(update(ctx, cancel), context.Canceled) {
+				abandoned.Add(1)
+			}
+		}))
+
+		wantOwner(t, accounts, "a", "x")
+		if abandoned.Load() == 0 {
+			t.Error("no rival has reached its claims")
+		}
+	})
+}
+
 // Of many callers that create the same record at once, one succeeds, and all others soon learn that it exists.
 func TestUnique_BurstOnOneKey(t *testing.T) {
 	withNamedAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {

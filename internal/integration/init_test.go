@@ -2,6 +2,9 @@ package integration
 
 import (
 	"context"
+	"io"
+	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -29,7 +32,39 @@ func TestBootstrap_InitTriesSeedsFirst(t *testing.T) {
 	}
 
 	first, existing := open("invalid..name:7422") // fails to resolve without a DNS query
-	if _, cluster := open(first.Addrs().Gossip); cluster != existing {
+	if _, cluster := open(relayAfterDelay(t, first.Addrs().Gossip)); cluster != existing {
 		t.Errorf("the node is in cluster %s, but its seed in %s", cluster, existing)
 	}
+}
+
+// relayAfterDelay returns an address whose first connection reaches target only after a node could have bootstrapped.
+func relayAfterDelay(t *testing.T, target string) string {
+	listener := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
+	var relay sync.WaitGroup
+	t.Cleanup(func() {
+		must.Do(t, listener.Close())
+		relay.Wait()
+	})
+
+	relay.Go(func() {
+		in, err := listener.Accept()
+		if err != nil {
+			t.Errorf("the seed was not contacted: %v", err)
+			return
+		}
+		defer in.Close() //nolint:errcheck // the exchange is over by then
+
+		time.Sleep(200 * time.Millisecond)
+		out, err := new(net.Dialer).DialContext(t.Context(), "tcp", target)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer out.Close() //nolint:errcheck // as above
+
+		// If a copy fails, the node does not join, which the test reports.
+		relay.Go(func() { _, _ = io.Copy(out, in) })
+		_, _ = io.Copy(in, out)
+	})
+	return listener.Addr().String()
 }

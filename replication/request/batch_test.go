@@ -230,6 +230,7 @@ func TestRunBatch_NoItemOvertakesUndecidedWrite(t *testing.T) {
 		"overload":           {"d", ErrOverload, 0, None},
 		"resent batch":       {"d", noQuorum, time.Second, Unknown},
 		"expired and resent": {"d", ErrAttemptExpired, time.Second, Unknown},
+		"expired without ID": {"", ErrAttemptExpired, 0, None},
 		"no operation ID":    {"", noQuorum, 0, Done},
 		"failed condition":   {"d", ErrPrecondition, 0, Done},
 	} {
