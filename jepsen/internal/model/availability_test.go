@@ -231,3 +231,35 @@ func TestOrder_PromptWriteDuringFault(t *testing.T) {
 		}
 	}
 }
+
+// A rejected SET NX may write a contested value again. That explains no version from another time, and an ordinary
+// conditional put explains none at all.
+func TestLateCopy_RejectedAtomicUpdate(t *testing.T) {
+	for name, tc := range map[string]struct {
+		feature  string
+		modified time.Duration
+		want     checker.Verdict
+	}{
+		"during SET NX":            {"redis", seconds(20), checker.Valid},
+		"before SET NX":            {"redis", seconds(15), checker.Invalid},
+		"during a conditional put": {"conditions", seconds(20), checker.Invalid},
+	} {
+		r := Recorder{ops: []*Operation{
+			{F: history.Put, ID: "a", Outcome: history.OK, IsBlind: true, Began: seconds(1)},
+			{F: history.Put, ID: "b", Outcome: history.Info, IsConditional: true, Began: seconds(3)},
+			{F: history.Put, ID: "c", Outcome: history.Fail, IsConditional: true, Feature: tc.feature, Began: seconds(20)},
+			{F: history.Get, Outcome: history.OK, Shown: []Version{{ID: "b", Modified: tc.modified}}, Began: time.Hour},
+		}}
+		for _, o := range r.ops {
+			o.Bucket, o.Key = LWWBucket, "k"
+			o.Quorums = StrongQuorums
+			o.ExpiresAt = Never
+			o.Ended = o.Began
+		}
+
+		options := Options{Nodes: 5, Replicas: 3, Faults: []evidence.Fault{split(2, 19)}, Views: fiveViews(nil, nil)}
+		if _, report := New(&r, options).Check(nil); report.Valid() != tc.want {
+			t.Errorf("%s: got %v, want %s", name, report, tc.want)
+		}
+	}
+}

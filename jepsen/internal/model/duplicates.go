@@ -46,7 +46,8 @@ func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
 // does before it reports that its condition is false.
 func (m *Model) mayRewriteValue(k *keyHistory, at time.Duration) bool {
 	return m.allows(contestedValue) && slices.ContainsFunc(k.all, func(o *Operation) bool {
-		return o.IsAtomic && !o.isLinearizable && o.earliestStamp-estimateError <= at && at <= o.latestStamp && !m.isStable(o.Began, o.Ended)
+		isAtomicUpdate := o.IsAtomic || o.Feature == "redis" && o.IsConditional && !o.IsOK() // such as SET NX
+		return isAtomicUpdate && !o.isLinearizable && o.earliestStamp-estimateError <= at && at <= o.latestStamp && !m.isStable(o.Began, o.Ended)
 	})
 }
 
