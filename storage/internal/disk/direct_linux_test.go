@@ -158,7 +158,7 @@ func TestDirectWAL_LostWAL(t *testing.T) {
 // Pebble replays all of a WAL that was never closed, and in which the padding is followed by recycled records.
 func TestDirectWAL_PebbleReplaysRecycledFile(t *testing.T) {
 	fs, dir := newDirectFS(t)
-	db := must.Get(pebble.Open(dir, &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest}))(t)
+	db := must.Get(pebble.Open(dir, &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest, DisableAutomaticCompactions: true}))(t)
 	defer func() { must.Do(t, db.Close()) }()
 
 	// Fill and flush WALs until Pebble recycles one.
@@ -175,7 +175,8 @@ func TestDirectWAL_PebbleReplaysRecycledFile(t *testing.T) {
 		must.Do(t, db.Set([]byte(strconv.Itoa(i)), make([]byte, 1000), pebble.Sync))
 	}
 
-	// A copy of the open directory is what kill -9 leaves.
+	// A copy of the open directory is what kill -9 leaves, provided that no file changes meanwhile.
+	db.TestOnlyWaitForCleaning()
 	crashed := t.TempDir()
 	must.Do(t, os.CopyFS(crashed, os.DirFS(dir)))
 	recovered := must.Get(pebble.Open(crashed, &pebble.Options{}))(t)
