@@ -388,8 +388,8 @@ func TestRetried_ResponseEndsEarlyFailover(t *testing.T) {
 // resultAfterRelease checks that a write waits for the copy that is held, but no longer than for its response.
 func resultAfterRelease(t *testing.T, result <-chan error, forward *testcluster.Hold) error {
 	t.Helper()
-	const wait = request.DefaultTimeout / 3 // the copy expires after the failover budget
-	time.Sleep(wait)
+	const remaining = request.DefaultTimeout / 10 // of the failover budget, after which the copy expires
+	time.Sleep(request.DefaultTimeout - remaining)
 	if len(result) > 0 {
 		t.Fatalf("the put returned %v while a copy could still be applied", <-result)
 	}
@@ -397,7 +397,7 @@ func resultAfterRelease(t *testing.T, result <-chan error, forward *testcluster.
 	released := time.Now()
 	forward.Release()
 	err := <-result
-	if took := time.Since(released); took > wait {
+	if took := time.Since(released); took > remaining/2 {
 		t.Errorf("the put returned %v of virtual time after its last copy was delivered", took)
 	}
 	return err
