@@ -44,7 +44,7 @@ const slowDiskThreshold = 5 * time.Second
 func OpenDirectory(path string, fs vfs.FS, onSlow func(vfs.DiskSlowInfo)) (*Directory, error) {
 	d := &Directory{Path: path, FS: fs}
 	if fs == nil {
-		d.FS, d.healthChecks = vfs.WithDiskHealthChecks(vfs.Default, slowDiskThreshold, nil, onSlow)
+		d.FS, d.healthChecks = vfs.WithDiskHealthChecks(privateFS{vfs.Default, d}, slowDiskThreshold, nil, onSlow)
 	}
 	err := d.createAndResolve()
 	if err == nil {
@@ -302,7 +302,12 @@ func syncDir(fs vfs.FS, dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// mkdirAllSynced creates dir and its missing parents, and fsyncs the parent of each.
+// dirMode excludes other users, because keys and values are stored in the clear and tokens do not protect files. The
+// group keeps its access, for backup jobs.
+const dirMode = 0o750
+
+// mkdirAllSynced creates dir and its missing parents, and fsyncs the parent of each. Existing directories keep their
+// mode.
 func mkdirAllSynced(fs vfs.FS, dir string) error {
 	if _, err := fs.Stat(dir); err == nil {
 		return nil
@@ -313,8 +318,56 @@ func mkdirAllSynced(fs vfs.FS, dir string) error {
 			return err
 		}
 	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return err
+	if err := fs.MkdirAll(dir, dirMode); err != nil {
+		return explainDanglingLink(dir, err)
 	}
 	return syncDir(fs, parent)
+}
+
+// explainDanglingLink adds the cause to mkdir's "file exists" if dir is a symbolic link whose target is missing. We do
+// not create the target, because a node whose volume is not mounted would then start empty on the wrong disk.
+func explainDanglingLink(dir string, mkdirErr error) error {
+	target, err := os.Readlink(dir)
+	if err != nil || !errors.Is(mkdirErr, os.ErrExist) {
+		return mkdirErr
+	}
+	return fmt.Errorf("%s is a symbolic link to %s, which is missing or inaccessible; mount the volume or correct the link (%w)",
+		dir, target, mkdirErr)
+}
+
+// privateFS is the operating system's file system, except that files created directly in the store's directory get no
+// more permissions than Pebble's directory has. Some of them contain keys or values, and the store's directory may be
+// one that the user created with access for everybody.
+type privateFS struct {
+	vfs.FS
+	dir *Directory
+}
+
+// Unwrap implements vfs.FS.
+func (p privateFS) Unwrap() vfs.FS { return p.FS }
+
+// Create implements vfs.FS.
+func (p privateFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if filepath.Dir(name) != p.dir.Path {
+		return p.FS.Create(name, category)
+	}
+	info, err := os.Stat(p.dir.Pebble())
+	if err != nil {
+		return nil, err
+	}
+
+	// Like vfs.Default, replace an existing file instead of truncating it, because an sstable may be a hard link to it.
+	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+
+	// A chmod after vfs.FS.Create would not revoke a descriptor that another user has opened in between.
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm()&0o666|0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Close(); err != nil {
+		return nil, err
+	}
+	return p.OpenReadWrite(name, category)
 }
