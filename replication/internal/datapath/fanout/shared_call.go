@@ -119,12 +119,14 @@ func (p Part) Reply() (reply rpc.Reply, ok bool) {
 	}
 }
 
-// Adopt makes a part, which has been sent, the RPC of the given call. The replica timeout counts from the sending.
+// Adopt makes a part, which has been sent, the RPC of the given call. The replica timeout and the age of the call
+// count from the sending, or a put would keep its admission slot for longer in a unit than alone.
 func (r *Round) Adopt(call *Call, part Part) {
 	s := part.shared
 	adopted := &adoptedPart{Part: part, round: r, tag: call.Tag}
 	call.Pending = adopted
 	call.sends++
+	call.Started = s.sentAt
 	call.LastActivity = s.sentAt
 	if s.sentAt.Before(r.processedUntil) { // otherwise the call could time out although its reply is queued
 		r.processedUntil = s.sentAt
