@@ -70,7 +70,7 @@ func TestAntiEntropy_SyncsDirtyKeysFirst(t *testing.T) {
 }
 
 func TestAntiEntropy_CoversRejectedHints(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		for _, n := range others {
 			n.free.Store(1) // so that it rejects hints

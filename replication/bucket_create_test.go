@@ -21,16 +21,16 @@ import (
 	"github.com/hengedb/henge/storage"
 )
 
-// A put with a long timeout waits that long for the voters to create its bucket.
+// While the voters count as alive, a put waits for them to create its bucket for maxBucketWait, or for its own timeout.
 func TestAutoCreate_WaitsForVoters(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 		c.disconnect(n, c.nodes[1:]...)
-		time.AfterFunc(5*time.Second, func() { c.reconnect(n, c.nodes[1:]...) })
+		time.AfterFunc(maxBucketWait+4*time.Second, func() { c.reconnect(n, c.nodes[1:]...) })
 		started := time.Now()
 		_, err := n.Put(t.Context(), "carts", "k", nil, request.WriteOptions{})
-		if elapsed := time.Since(started); !errors.Is(err, request.ErrNotReady) || elapsed != request.DefaultTimeout {
+		if elapsed := time.Since(started); !errors.Is(err, request.ErrNotReady) || elapsed != maxBucketWait {
 			t.Errorf("put with the default timeout, after %v: %v", elapsed, err)
 		}
 		if _, err := n.Put(t.Context(), "carts", "k", nil, request.WriteOptions{Timeout: 20 * time.Second}); err != nil {
@@ -85,13 +85,10 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 			}))
 		}
 
-		inClusterWithDisks(t, 12, slowDisk, func(t *testing.T, c *cluster) {
+		// Without latency, a decision takes no time, and can precede the other nodes' requests.
+		inClusterWithEnv(t, 12, clusterEnv{disk: slowDisk, write: addLatency}, func(t *testing.T, c *cluster) {
 			c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-			c.raiseLevel(t)
-			state := must.Get(c.nodes[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
-				return d.WithVoters(d.IsMember, d.IsExpelled)
-			}))(t)
-			c.nodes[0].agent.WaitForBroadcast(t.Context())
+			state := c.nodes[0].agent.ClusterState()
 			nodes := slices.SortedFunc(slices.Values(c.nodes), func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
 
 			if unreachable > 0 {
@@ -138,7 +135,7 @@ func TestAutoCreate_LatePutGetsFullTimeout(t *testing.T) {
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 		n, others := c.nodes[0], c.nodes[1:]
 		c.disconnect(n, others...)
-		time.AfterFunc(1200*time.Millisecond, func() { c.reconnect(n, others...) })
+		time.AfterFunc(maxBucketWait+200*time.Millisecond, func() { c.reconnect(n, others...) })
 		var clients sync.WaitGroup
 		put := func() error {
 			_, err := n.Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{})
@@ -149,9 +146,9 @@ func TestAutoCreate_LatePutGetsFullTimeout(t *testing.T) {
 				t.Errorf("put that timed out before the nodes returned: %v", err)
 			}
 		})
-		time.Sleep(800 * time.Millisecond)
+		time.Sleep(slowProposalTimeout - 200*time.Millisecond)
 		if err := put(); err != nil {
-			t.Errorf("put with 600ms left when the nodes returned: %v", err)
+			t.Errorf("put that joined the proposal just before it timed out: %v", err)
 		}
 		clients.Wait()
 	})
@@ -308,7 +305,7 @@ func TestAutoCreate_DisabledErrorNamesRemedy(t *testing.T) {
 func TestBucketCreator_IncludesRemoteBuckets(t *testing.T) {
 	state := must.Get(ring.First(ring.FirstOptions{
 		Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32), Partitions: 8, Replicas: 3,
-		Members: []ring.Member{{ID: 1, Name: "n0", Weight: 100, RPC: "n0:1"}},
+		Members: []ring.Member{{ID: 1, Name: "n0", Weight: 100, RPC: "n0:1"}}, Levels: map[ring.NodeID]int{1: ring.Level},
 	}))(t)
 	b := &bucketCreator{}
 	b.AddRemote([]string{"early"})

@@ -23,7 +23,6 @@ func TestRetry_PredatesBucket(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				c.raiseLevel(t)
 				c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 				put := func(n *testNode, bucket, op string, age time.Duration) error {
 					_, err := n.Put(t.Context(), bucket, op, []byte("v"), request.WriteOptions{OpID: op, RetryAge: age})
@@ -58,7 +57,6 @@ func TestRetry_PredatesBucket(t *testing.T) {
 // A drop that a wrong clock has dated in the future does not reject the retries of later writes.
 func TestRetry_DropDatedInFuture(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		n := c.nodes[0]
 		must.Get(n.agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
 			return state.WithoutBucketAt(ring.DefaultBucket, time.Now().Add(time.Hour))

@@ -227,7 +227,7 @@ func TestDropBucket_StaleCoordinator(t *testing.T) {
 func TestDropBucket_DiscardsHints(t *testing.T) {
 	for name, size := range map[string]int{"reference hints": 3, "hints on fallbacks": 4} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, size, func(t *testing.T, c *cluster) {
+			inClusterAtEachLevel(t, size, func(t *testing.T, c *cluster) {
 				n, down := c.nodes[0], c.nodes[size-1]
 				c.disconnect(down, c.nodes[:size-1]...)
 				c.fillCarts(t, n, "old", request.WriteOptions{W: 2})

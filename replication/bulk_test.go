@@ -7,29 +7,27 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/request"
 )
 
-// Bulk puts through one node are delayed only while a node has other clients, and a peer is asked only at format level 3.
+// Bulk puts through one node are delayed only while a node has other clients, and a peer is asked only from format level 3.
 // No put fails, although the delay exceeds its timeout.
 func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 	const noClients = -1
 	for name, tc := range map[string]struct {
-		clientsAt        int
-		level3, throttle bool
+		clientsAt, level int
+		throttle         bool
 	}{
-		"alone":              {noClients, true, false},
-		"same node":          {0, false, true},
-		"another node":       {1, true, true},
-		"older format level": {1, false, false},
+		"alone":              {clientsAt: noClients},
+		"same node":          {clientsAt: 0, throttle: true},
+		"another node":       {clientsAt: 1, throttle: true},
+		"older format level": {clientsAt: 1, level: formatlevel.BulkRatePolling - 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				if tc.level3 {
-					c.raiseLevel(t)
-				}
+			inClusterAt(t, tc.level, 3, func(t *testing.T, c *cluster) {
 				n := c.nodes[0]
 				n.mustPut(t, "k", "v", request.WriteOptions{})
 

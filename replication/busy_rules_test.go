@@ -34,7 +34,6 @@ func inLoadedCluster(t *testing.T, rank int, f func(t *testing.T, c *loadedClust
 	env := clusterEnv{write: func(int) { time.Sleep(time.Duration(c.latency.Load())) }}
 	inClusterWithEnv(t, 3, env, func(t *testing.T, base *cluster) {
 		c.cluster = base
-		c.raiseLevel(t)
 		c.key, c.replicas, _ = c.nthKey(0)
 		c.node = c.replicas[rank]
 		c.peers = []*testNode{c.replicas[(rank+1)%3], c.replicas[(rank+2)%3]}

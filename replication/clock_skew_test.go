@@ -19,7 +19,7 @@ import (
 func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 	for name, off := range map[string]time.Duration{"ahead": 2 * time.Minute, "behind": -2 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
+			inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 				key, p, _ := c.nthKey(0)
 				time.Sleep(time.Minute)
 				if alarms := p[1].Status(t.Context()).Alarms; len(alarms) > 0 {

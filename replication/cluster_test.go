@@ -31,8 +31,10 @@ type cluster struct {
 	env   clusterEnv
 }
 
-// clusterEnv customizes a cluster. The zero value uses in-memory disks and a network without latency.
+// clusterEnv customizes a cluster. The zero value has the current format level, in-memory disks and a network without
+// latency.
 type clusterEnv struct {
+	level   int // the format level; 0 is ring.Level
 	disk    func(i int) vfs.FS
 	write   func(bytes int) // called before each write on a connection
 	queue   int64           // the send queue limit per connection, in bytes; 0 is the default
@@ -63,6 +65,19 @@ func inCluster(t *testing.T, size int, f func(t *testing.T, c *cluster)) {
 	inClusterWithEnv(t, size, clusterEnv{}, f)
 }
 
+// inClusterAt is inCluster at the given format level.
+func inClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *cluster)) {
+	t.Helper()
+	inClusterWithEnv(t, size, clusterEnv{level: level}, f)
+}
+
+// inClusterAtEachLevel is inCluster at the levels of testcluster.ForEachLevel. It is for the tests of quorums, hints and
+// forwarding.
+func inClusterAtEachLevel(t *testing.T, size int, f func(t *testing.T, c *cluster)) {
+	t.Helper()
+	testcluster.ForEachLevel(t, func(t *testing.T, level int) { inClusterAt(t, level, size, f) })
+}
+
 // inClusterWithDisks is inCluster with the given file systems.
 func inClusterWithDisks(t *testing.T, size int, disk func(i int) vfs.FS, f func(t *testing.T, c *cluster)) {
 	t.Helper()
@@ -75,7 +90,7 @@ func inClusterWithEnv(t *testing.T, size int, on clusterEnv, f func(t *testing.T
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, env: on}
 		c.net = testcluster.NewNetwork(t, testcluster.NetworkOptions{
-			Hosts: size, Coordinate: c.newCoordinator, Abstain: Abstains, Disk: on.disk, Write: on.write, Queue: on.queue,
+			Hosts: size, Level: on.level, Coordinate: c.newCoordinator, Abstain: Abstains, Disk: on.disk, Write: on.write, Queue: on.queue,
 		})
 		f(t, c)
 	})
@@ -110,22 +125,6 @@ func (c *cluster) newCoordinator(net *testcluster.Network, h *testcluster.Host) 
 		return slowInstaller{n.Coordinator, func() { c.env.install(i) }}, nil
 	}
 	return n.Coordinator, nil
-}
-
-// raiseLevel raises the cluster to the current format level.
-func (c *cluster) raiseLevel(t *testing.T) {
-	t.Helper()
-	c.raiseLevelTo(t, ring.Level)
-}
-
-func (c *cluster) raiseLevelTo(t *testing.T, level int) {
-	t.Helper()
-	reported := map[ring.NodeID]int{}
-	for _, n := range c.nodes {
-		reported[n.self] = level
-	}
-	must.Get(c.nodes[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) { return d.WithLevels(reported, 0) }))(t)
-	c.nodes[0].agent.WaitForBroadcast(t.Context())
 }
 
 // openStore reopens the node's store on disk.
@@ -339,9 +338,6 @@ func inBucketCluster(t *testing.T, policy string, f func(t *testing.T, c *cluste
 // fallbacks last.
 func (c *cluster) createBucketAndKey(t *testing.T, policy string) (storage.Key, []*testNode) {
 	t.Helper()
-	if policy == ring.PolicyMerge {
-		c.raiseLevel(t)
-	}
 	must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
 	time.Sleep(time.Second)
 	key, state := storage.Key{Bucket: "b", Key: "k"}, c.nodes[0].agent.ClusterState()

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -47,11 +48,10 @@ func (n *testNode) createInPhases(t *testing.T, key string, between func()) erro
 	return err
 }
 
-// inSlowCluster runs f at the current format level, on a network whose messages take a millisecond.
+// inSlowCluster runs f on a network whose messages take a millisecond.
 func inSlowCluster(t *testing.T, size int, policy string, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p := c.createBucketAndKey(t, policy)
 		f(t, c, key, p)
 	})
@@ -144,11 +144,8 @@ func (r *raceResults) raceAndRetry(t *testing.T, key storage.Key, racers []*test
 
 // The first replica has never been down and has seen no node fail, but another node has written in its place.
 func TestConditional_StaleCoordinator(t *testing.T) {
-	for name, level3 := range map[string]bool{"with ballots": true, "without": false} {
-		inCluster(t, 3, func(t *testing.T, c *cluster) {
-			if level3 {
-				c.raiseLevel(t)
-			}
+	for name, level := range map[string]int{"with ballots": ring.Level, "without": formatlevel.Ballots - 1} {
+		inClusterAt(t, level, 3, func(t *testing.T, c *cluster) {
 			key, p, _ := c.nthKey(0)
 			time.Sleep(time.Minute)
 			storeVersion(t, key, "first", 7, p[1], p[2])
@@ -206,7 +203,6 @@ func TestConditional_ResendAfterGC(t *testing.T) {
 // A sole replica decides conditions under its key lock, without the fsync that a ballot needs.
 func TestConditional_SoleReplica(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		n := c.nodes[0]
 		n.mustPut(t, "k", "1", createOnce("1"))
 		if _, err := n.Put(t.Context(), "default", "k", []byte("2"), createOnce("2")); !errors.Is(err, request.ErrPrecondition) {
@@ -296,7 +292,6 @@ func TestConditional_LoserIsRetried(t *testing.T) {
 func TestConditional_BallotSurvivesCrash(t *testing.T) {
 	d := crashableDisks{}
 	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key := storage.Key{Bucket: "default", Key: "k"}
 		c.isolateAndMarkDown(c.nodes[2], c.nodes[:2]...)
 		c.nodes[0].setClockOffset(10 * time.Second)
@@ -506,9 +501,6 @@ func TestConditional_MinoritySide(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inClusterWithEnv(t, 5, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-				if tc.policy != ring.PolicyMerge { // createBucketAndKey raises the level for a merge bucket
-					c.raiseLevel(t)
-				}
 				key, p := c.createBucketAndKey(t, tc.policy)
 				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(`{"v":1}`), request.WriteOptions{W: request.All}))(t)
 				value := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)

@@ -169,7 +169,7 @@ func TestDiskSpace_Alarms(t *testing.T) {
 // If the only live replica is out of disk space, two fallbacks still make up W=2, whichever node receives the write. A
 // strict write fails.
 func TestDiskSpace_FallbacksReplaceFullReplica(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		p[0].free.Store(diskMark / 2)
 		c.net.Kill(p[1].host)

@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -168,13 +169,15 @@ func TestFailover_PutOverMissedDelete(t *testing.T) {
 
 // Replicas have the key and fallbacks do not, so a fallback never coordinates while a replica is up.
 func TestFailover_ReplicasBeforeFallbacks(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
 		first := must.Get(p[3].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{W: request.All}))(t)
 		c.isolateAndMarkDown(p[3], p[:2]...)
 		r, err := p[3].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{IfMatch: first.ETag})
-		if err != nil || coordinatorOf(r) != p[2].self {
-			t.Errorf("got %+v, %v; want the last replica to coordinate", r, err)
+
+		// The last replica either coordinates the write or relays it to the first.
+		if err != nil || !slices.Contains([]ring.NodeID{p[0].self, p[2].self}, coordinatorOf(r)) {
+			t.Errorf("got %+v, %v; want a replica to coordinate", r, err)
 		}
 	})
 }

@@ -51,7 +51,6 @@ func (f *keyFollower) want(t *testing.T, value string) {
 // createLoggedKey creates a bucket with a change log. It returns a key of it, and the nodes in its preference order.
 func (c *cluster) createLoggedKey(t *testing.T, policy string) (storage.Key, []*testNode) {
 	t.Helper()
-	c.raiseLevel(t)
 	key, p := c.createBucketAndKey(t, policy)
 	must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 		b.Changes = ring.LogChanges
@@ -166,7 +165,6 @@ func TestFeed_VersionsInOneMillisecond(t *testing.T) {
 // Its cursor would skip the writes until then, and so would the incremental backup that resumes from it.
 func TestFeed_StartsOnFastClock(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
 		time.Sleep(time.Second)
 		c.nodes[0].setClockOffset(10 * time.Minute)
@@ -323,7 +321,6 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 				}
 
 				joining := c.net.Add()
-				c.net.Peers()[len(p)].Level = ring.Level
 				c.net.Start(joining)
 				if !tc.isUnreachable {
 					p[0].Health.Start() // gossip would report the node's address

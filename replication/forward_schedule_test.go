@@ -89,7 +89,6 @@ func TestForward_AllSchedules(t *testing.T) {
 		var delay atomic.Int64
 		env := clusterEnv{write: func(int) { time.Sleep(time.Duration(delay.Load())) }}
 		inClusterWithEnv(t, 4, env, func(t *testing.T, c *cluster) {
-			c.raiseLevel(t)
 			key, p, others := c.nthKey(0)
 			sender := others[0]
 			var scripts [3]atomic.Pointer[coordinatorScript]

@@ -25,7 +25,7 @@ import (
 
 // A broken connection does not mean that the coordinator is down, so a forwarded request is resent once.
 func TestForward_ResendsAfterBrokenConnection(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n := others[0]
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
@@ -47,7 +47,7 @@ func TestForward_ResendsAfterBrokenConnection(t *testing.T) {
 // A coordinator that is slow to respond may itself be waiting for an unresponsive replica, so the
 // node that forwarded the request must not mark it down while it still responds to probes.
 func TestForward_WaitingCoordinatorStaysUp(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
 		key, primaries, others := c.nthKey(0)
 		sender := others[0]
 		sender.mustPut(t, key, "old", request.WriteOptions{W: request.All}) // opens the connections
@@ -70,7 +70,7 @@ func TestForward_WaitingCoordinatorStaysUp(t *testing.T) {
 // If the last coordinator is overloaded, or our send queue to it is full, the client gets ErrOverload with the outcome
 // None.
 func TestForward_OverloadedCoordinator(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
 		_, p, others := c.nthKey(0)
 		for _, busy := range []error{&rpc.RemoteError{Code: rpc.CodeOverload}, rpc.ErrBusy} {
 			w := must.Get(others[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
@@ -92,7 +92,7 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 // A forwarded write expires when the sender would fail over. For the last coordinator, it expires at the client's
 // deadline. A resend keeps its deadline.
 func TestForward_DeadlineEndsAtFailover(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 		n, began := c.nodes[0], time.Now()
 		w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
 		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.Now().Add(baseReplicaTimeout)), 0: n.clusterTime.DeadlineTimestamp(w.Deadline())} {
@@ -147,7 +147,7 @@ func TestForward_CorruptLocalCopy(t *testing.T) {
 
 // An unresponsive coordinator may have applied a put, so a rejection by the next coordinator has the outcome Unknown.
 func TestForward_RejectionAfterFailoverIsAmbiguous(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		_, err := others[0].Put(t.Context(), "default", key, nil, request.WriteOptions{IfNoneMatch: "*"})
@@ -165,7 +165,7 @@ func TestForward_RejectionAfterFailoverIsAmbiguous(t *testing.T) {
 // Older releases report how many primaries responded to a forwarded read, but do not return ErrNoReplica, so the
 // forwarding node adds it.
 func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		body := must.Get(message.Reply{Value: request.Value{Answers: request.Answers{Need: 2, Got: 2}}, Err: request.ErrNotFound}.Encode(message.JSON))(t)
 		f := n.newForwardRound(t.Context(), &placement.Route{Placement: placement.List{State: n.agent.ClusterState()}}, nil, candidate{}, message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte("k")}, nil)
@@ -179,7 +179,7 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 
 // A write whose partition moves while its first coordinator is silent is retried at the new replicas in time.
 func TestForward_MovesWhileCoordinatorIsSilent(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		strict := request.WriteOptions{Strict: request.On}
 		others[0].mustPut(t, key, "old", strict)
@@ -198,7 +198,6 @@ func TestForward_MovesWhileCoordinatorIsSilent(t *testing.T) {
 // A primary whose read has outlasted its deadline is tried again if the sender reaches no other primary.
 func TestForward_LatePrimaryIsTriedAgain(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p, others := c.nthKey(0)
 		others[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
 
@@ -214,7 +213,6 @@ func TestForward_LatePrimaryIsTriedAgain(t *testing.T) {
 func TestForward_SuccessorAvoidsSilentCoordinator(t *testing.T) {
 	for n := range 4 { // the replicas of each key have another order
 		inCluster(t, 3, func(t *testing.T, c *cluster) {
-			c.raiseLevel(t)
 			key, p, _ := c.nthKey(n)
 			p[1].mustPut(t, key, "old", request.WriteOptions{W: request.All})
 			p[1].peers.SlowReplicas.Penalize(p[2].self, p[1].clock.Now().Add(time.Minute))

@@ -39,7 +39,6 @@ func (n *testNode) proposeFallbackLimit(t *testing.T, on bool) {
 // that key and its primaries.
 func (c *cluster) excludedNode(t *testing.T) (key string, primaries []*testNode, excluded *testNode) {
 	t.Helper()
-	c.raiseLevel(t)
 	c.setOneSecondGrace(t)
 	key, primaries, others := c.nthKey(0)
 	return key, primaries, others[len(others)-1]
@@ -199,7 +198,6 @@ func TestLimitedFallbacks_RolledBackHint(t *testing.T) {
 // A node that enters a preference list fetches its epochs at once, even while a round that it leads waits for a member.
 func TestLimitedFallbacks_RoundDoesNotDelayEpochs(t *testing.T) {
 	inCluster(t, limitedClusterSize, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		c.setOneSecondGrace(t)
 		c.setFallbackLimit(t, c.nodes[0], true)
 		time.Sleep(gcScanWait)

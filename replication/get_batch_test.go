@@ -62,7 +62,7 @@ func TestDigestBatch_NeverJoinsBatchInFlight(t *testing.T) {
 
 // A release without digest batching rejects the message, and gets then send one message each.
 func TestDigestBatch_ReleasedNodeFallback(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		for _, released := range p[1:] {

@@ -16,7 +16,7 @@ import (
 
 // A fallback that coordinates a forwarded read and reaches all primaries does not count its own empty copy towards R.
 func TestGet_FallbackCoordinatorNotCounted(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		p[1].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		dropLocalCopy(t, p[0], key) // as if the write, which two others acknowledged, were still in flight

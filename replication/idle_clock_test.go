@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,6 +38,7 @@ func inIdleCluster(t *testing.T, f func(t *testing.T, key string, p []*testNode,
 	inIdleClusterOf(t, 3, func(t *testing.T, _ *cluster, key string, p []*testNode, disks []*delayedDisk) { f(t, key, p, disks) })
 }
 
+// inIdleClusterOf is inIdleCluster with any size. p has the primaries, and disks also has the fallbacks' disks, after theirs.
 func inIdleClusterOf(t *testing.T, size int, f func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk)) {
 	t.Helper()
 	inIdleClusterAt(t, ring.Level, size, f)
@@ -62,17 +64,13 @@ func inIdleClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *clus
 		}))
 	}
 
-	inClusterWithDisks(t, len(byIndex), newDisk, func(t *testing.T, c *cluster) {
-		c.raiseLevelTo(t, level)
-		key, p, _ := c.nthKey(0)
-		disks := make([]*delayedDisk, len(p))
-		for i, n := range c.nodes {
-			for rank := range p {
-				if p[rank] == n {
-					disks[rank] = &byIndex[i]
-				}
-			}
-			defer byIndex[i].setDelay(0)
+	inClusterWithEnv(t, size, clusterEnv{level: level, disk: newDisk}, func(t *testing.T, c *cluster) {
+		key, p, fallbacks := c.nthKey(0)
+		var disks []*delayedDisk
+		for _, n := range slices.Concat(p, fallbacks) {
+			disk := &byIndex[slices.Index(c.nodes, n)]
+			disks = append(disks, disk)
+			defer disk.setDelay(0)
 		}
 
 		time.Sleep(idlePeriod)

@@ -93,7 +93,6 @@ func TestLargeValue_WaitsForMemory(t *testing.T) {
 	must.SkipUnlessLong(t)
 	var sent atomic.Int64
 	inClusterWithEnv(t, 5, clusterEnv{write: func(bytes int) { sent.Add(int64(bytes)) }}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p, others := c.nthKey(0)
 		p[0].mustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
 		small, _, _ := c.nthKey(1)

@@ -183,7 +183,7 @@ func TestLayoutChange_BothSetsStoreWrite(t *testing.T) {
 // If no serving replica is reachable, former replicas that have yet to drop their copies act as ordinary fallbacks and
 // store hints.
 func TestLayoutChange_FormerReplicaAsFallback(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n, peer := p[2], others[1]
 		serving := []*testNode{p[0], p[1], others[0]}
@@ -224,7 +224,7 @@ func TestLayoutChange_SetsCountForEachOther(t *testing.T) {
 // A leaving node may already have reported that it has no hints. It therefore neither accepts nor creates one, even for
 // a sender with an older cluster state.
 func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n, old := others[0], c.nodes[0].agent.ClusterState()
 		asFallback := n.beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
@@ -310,7 +310,6 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				c.raiseLevel(t)
 				key, p, _ := c.nthKey(0)
 				ids := []ring.NodeID{p[0].self, p[1].self, p[2].self}
 				entry := ring.Entry{Serving: ids[:tc.serving], Next: ids[:tc.second], Phase: tc.phase}

@@ -158,7 +158,7 @@ func TestLease_PutReplacesMissedVersion(t *testing.T) {
 
 // If a grantor receives a put by hinted handoff, gets at the holder see it once the lease has expired.
 func TestLease_GetSeesHintedWrite(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p := c.leasedKey(t, "default")
 		c.disconnect(p[0], c.nodes...)
 		c.disconnect(p[2], c.nodes...)
@@ -295,7 +295,6 @@ func (m *staleReadChecker) checkGet() {
 // re-read the old value from the lease holder, and must not keep it for long.
 func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
 		time.Sleep(time.Second)
 		key, p := c.leasedKey(t, "b")
@@ -354,7 +353,7 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 func TestLease_GetSeesPutAckedByFallback(t *testing.T) {
 	for name, o := range map[string]request.WriteOptions{"put": {}, "put with a condition": {IfMatch: "*"}} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 4, func(t *testing.T, c *cluster) {
+			inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
 				key, p := c.leasedKey(t, "default")
 				c.disconnect(p[0], p[1])
 				p[1].Health.MarkDown(p[0].self, "gone")
@@ -368,7 +367,6 @@ func TestLease_GetSeesPutAckedByFallback(t *testing.T) {
 // freshLease returns a key of a new bucket and its replicas, at the moment when p[2] has granted p[0] a lease.
 func (c *cluster) freshLease(t *testing.T, policy string) (key storage.Key, p []*testNode) {
 	t.Helper()
-	c.raiseLevel(t)
 	must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
 	time.Sleep(time.Second)
 	key, p = c.leasedKey(t, "b")

@@ -134,7 +134,6 @@ func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
 func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 	var isSlow [3]atomic.Bool
 	inClusterWithDisks(t, 3, func(i int) vfs.FS { return faultyFS(&isSlow[i], delayWALFsync) }, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
 		time.Sleep(time.Second)
 		w := c.nodes[0].prepareRegisterPut(t, "v", request.WriteOptions{})

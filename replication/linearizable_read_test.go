@@ -108,7 +108,6 @@ func TestLinearizable_ExpiryIsChosen(t *testing.T) {
 func TestLinearizable_ReadWaitsForFsync(t *testing.T) {
 	var isSlow atomic.Bool
 	inClusterWithDisks(t, 3, func(int) vfs.FS { return faultyFS(&isSlow, delayWALFsync) }, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
 		time.Sleep(time.Second)
 		coordinator := c.registerPrimaries()[0]

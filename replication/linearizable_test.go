@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
@@ -30,8 +31,7 @@ func inLinearizableCluster(t *testing.T, size int, f func(t *testing.T, c *clust
 
 func inLinearizableClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *cluster, p []*testNode)) {
 	t.Helper()
-	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-		c.raiseLevelTo(t, level)
+	inClusterWithEnv(t, size, clusterEnv{level: level, write: addLatency}, func(t *testing.T, c *cluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
 		time.Sleep(time.Second)
 		f(t, c, c.registerPrimaries())
@@ -156,9 +156,8 @@ func TestLinearizable_RejectsWeakening(t *testing.T) {
 }
 
 func TestLinearizable_RequiresFormatLevel(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		state := c.nodes[0].agent.ClusterState().Clone()
-		state.Format = 3
+	inClusterAt(t, formatlevel.Linearizable-1, 3, func(t *testing.T, c *cluster) {
+		state := c.nodes[0].agent.ClusterState()
 		if _, err := state.WithBucket(linearizableBucket); !errors.Is(err, ring.ErrLevel) {
 			t.Errorf("creation at level 3: %v", err)
 		}

@@ -218,7 +218,6 @@ func TestDocumentTTL_StaleCoordinator(t *testing.T) {
 func TestDocumentTTL_SucceededEarly(t *testing.T) {
 	const newDocument = `{"n":1,"new":1}`
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p := c.createLoggedKey(t, ring.PolicyMerge)
 		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.TTLScope = ring.TTLScopeDocument

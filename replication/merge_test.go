@@ -23,7 +23,6 @@ func (c *cluster) setupCart(t *testing.T) *testNode {
 	coordinator := state.Primaries(storage.Key{Bucket: "carts", Key: "alice"}.Position().Partition(state.Partitions))[0]
 	i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == coordinator })
 	ctx, first, third := t.Context(), c.nodes[(i+1)%3], c.nodes[i]
-	c.raiseLevel(t)
 	must.Get(first.CreateBucket(ctx, ring.Bucket{Name: "carts", Policy: ring.PolicyMerge}))(t)
 	settle()
 	edits := []request.Edit{request.Inc("apples", 2), request.Add("coupons", "X"), request.Set("note", "ring")}
@@ -217,7 +216,6 @@ func TestMerge_ConflictsOnRequest(t *testing.T) {
 
 func TestMerge_EmptyUpdateClearsExpiry(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "carts", Policy: ring.PolicyMerge}))(t)
 		settle()
 		for _, n := range c.nodes { // one of them coordinates the key, and the others forward the update

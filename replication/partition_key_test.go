@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -12,7 +13,7 @@ import (
 // Below its format level, a bucket with partition keys is rejected before it joins the proposal that creates the
 // buckets of other first puts.
 func TestPartitionKey_BelowLevel(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.PartitionKeys-1, 3, func(t *testing.T, c *cluster) {
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 		n := c.nodes[0]
 

@@ -62,7 +62,6 @@ func TestPartition_NewLinearizableBucket(t *testing.T) {
 
 func testNewLinearizableBucket(t *testing.T, settings ring.Settings, miss error) {
 	inClusterWithEnv(t, 5, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = settings.AutoBuckets }, c.nodes...)
 		key, p := registerKey, c.registerPrimaries()
 		fallbacks := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return slices.Contains(p, n) })

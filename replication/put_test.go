@@ -129,7 +129,7 @@ func (k bucketClient) Put(ctx context.Context, key string, value []byte, o reque
 
 // A fallback that coordinates a write counts its own hint towards W only in place of a primary that fails.
 func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n := others[0]
 		put := func() request.Receipt {
@@ -147,7 +147,7 @@ func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
 }
 
 func TestPut_SlowPrimaryDirtyDeadPrimaryHinted(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		c.disconnect(p[0], p[1])
 		time.AfterFunc(20*time.Millisecond, func() { c.reconnect(p[0], p[1]) })

@@ -30,7 +30,6 @@ func TestArrayRange_ReadsIndependentOfElements(t *testing.T) {
 	const keys, elements = 30, 50
 	for _, policy := range []string{ring.PolicyLWW, ring.PolicyMerge} {
 		inBucketCluster(t, policy, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-			c.raiseLevel(t)
 			c.createIndex(t, "tags/*")
 
 			// The values do not fit on one page.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/request"
@@ -36,13 +37,12 @@ func (n *testNode) expectIndexed(t *testing.T, r request.Count, want []string) {
 }
 
 func TestIndex_LevelAndLimit(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		c.raiseLevelTo(t, 7)
+	inClusterAt(t, formatlevel.Indexes-1, 1, func(t *testing.T, c *cluster) {
 		if _, err := c.nodes[0].CreateIndex(t.Context(), "default", "ix", "a"); !errors.Is(err, request.ErrLevel) {
 			t.Fatalf("at level 7: %v, want ErrLevel", err)
 		}
 
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		for i := range 8 {
 			must.Get(c.nodes[0].CreateIndex(t.Context(), "default", fmt.Sprint(9-i), "a"))(t)
 		}
@@ -55,7 +55,6 @@ func TestIndex_LevelAndLimit(t *testing.T) {
 // An index is ready, and a query succeeds, once R replicas have built it. The status names the others.
 func TestQuery_WaitsForBuild(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		keys := p[0].putNumbered(t, 100)
 		p[0].Work.Governor.Pause(background.Rebuilds)
 		p[1].Work.Governor.Pause(background.Rebuilds)
@@ -80,7 +79,6 @@ func TestQuery_WaitsForBuild(t *testing.T) {
 // A running query fails at its next page, without waiting for its timeout.
 func TestQuery_IndexDropped(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		p[0].putNumbered(t, 100)
 		c.createIndex(t, "n:number")
 
@@ -101,7 +99,6 @@ func TestQuery_IndexDropped(t *testing.T) {
 // A node that has missed the creation of an index never reports that it does not exist, and indexes its own writes later.
 func TestQuery_NodeMissedDefinition(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		c.missWrite(p, func() {
 			must.Get(p[1].CreateIndex(t.Context(), "b", "ix", "n"))(t)
 			must.Get(p[0].Put(t.Context(), "b", "k", []byte(`{"n":1}`), request.WriteOptions{W: 1}))(t)
@@ -116,7 +113,6 @@ func TestQuery_NodeMissedDefinition(t *testing.T) {
 // Objects with too many entries are listed in their place, on pages of any size, and the status reports them.
 func TestQuery_Overflows(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		var keys []string
 		for i, extra := range []int{1100, 0, 1100, 1100, 0} {
 			value := fmt.Appendf(nil, "[%d", i)
@@ -148,7 +144,6 @@ func TestQuery_Overflows(t *testing.T) {
 func TestQuery_CollectionAndQuarantine(t *testing.T) {
 	d := crashableDisks{}
 	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		c.createBucketAndKey(t, ring.PolicySiblings)
 		c.createIndex(t, "n:number")
 		n := c.nodes[0]
@@ -182,7 +177,6 @@ func TestQuery_CollectionAndQuarantine(t *testing.T) {
 // Keys that no longer match cost a query no reads of objects.
 func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		c.createIndex(t, "n:number")
 		keys := p[0].putNumbered(t, 100)
 		for _, key := range keys[:90] {
@@ -200,7 +194,6 @@ func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
 // An entry that has outlived its value is never listed, and queries remove it.
 func TestQuery_StaleEntry(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.raiseLevel(t)
 		c.createIndex(t, "n")
 		n := p[0]
 

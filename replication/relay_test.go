@@ -109,7 +109,6 @@ func TestForward_KeepAlivePreventsFailover(t *testing.T) {
 // A read fails over after one replica timeout, although its coordinator is alive and only waits for other replicas.
 func TestForward_ReadLeavesSlowCoordinator(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p, others := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		c.disconnect(p[0], p[1:]...)
@@ -131,7 +130,6 @@ func TestForward_LargeWriteInTransit(t *testing.T) {
 		}
 	}
 	inClusterWithEnv(t, 4, clusterEnv{write: throttle}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p, others := c.nthKey(0)
 		began := time.Now()
 		stall.Store(true)
@@ -152,7 +150,6 @@ func TestTimeout_FollowsRoundTrip(t *testing.T) {
 		}
 	}
 	inClusterWithEnv(t, 3, clusterEnv{write: delay}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
 		distant.Store(true)
 		defer distant.Store(false)
@@ -173,7 +170,6 @@ func TestTimeout_FollowsRoundTrip(t *testing.T) {
 // could replace a later write: a sender of release 0.5.0 acknowledges without waiting for its own deadline.
 func TestRelay_CopyExpiresAtFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p, _ := c.nthKey(0)
 		large := strings.Repeat("x", 60<<10) // the sender allows twice the transfer time that the relay does
 		for _, n := range p {
@@ -290,7 +286,6 @@ func afterSlowLinks(t *testing.T, roundTrip time.Duration, f func(t *testing.T, 
 	var delay atomic.Int64
 	env := clusterEnv{write: func(int) { time.Sleep(time.Duration(delay.Load())) }}
 	inClusterWithEnv(t, 3, env, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
 
 		// The first fast probe resets the distance, whereas the smoothed round trip falls slowly.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -108,7 +109,7 @@ func TestRenew_Errors(t *testing.T) {
 
 // If the key's coordinator runs a release without renewals, any replica can renew the value instead.
 func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	inClusterAt(t, ring.FirstLevel, 4, func(t *testing.T, c *cluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicyLWW}))(t)
 		time.Sleep(time.Second)
 		must.Get(c.nodes[0].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{W: request.All}))(t)
@@ -133,16 +134,17 @@ func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
 	})
 }
 
-// inLoggedBucket runs f in a cluster of a format level, with an lww bucket that has a change log and one key that
-// expires in an hour. p has the nodes in the key's preference order.
-func inLoggedBucket(t *testing.T, level int, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+// inLoggedBucket runs f in a cluster with an lww bucket that has a change log and one key that expires in an hour.
+// p has the nodes in the key's preference order.
+func inLoggedBucket(t *testing.T, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		levels := map[ring.NodeID]int{}
-		for _, n := range p {
-			levels[n.self] = level
-		}
-		must.Get(p[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) { return d.WithLevels(levels, 0) }))(t)
+	inLoggedBucketAt(t, ring.Level, f)
+}
+
+func inLoggedBucketAt(t *testing.T, level int, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+	t.Helper()
+	inClusterAt(t, level, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
 		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.Changes = ring.LogChanges
 			return b, nil
@@ -188,7 +190,7 @@ func (n *testNode) mustRenew(t *testing.T, key storage.Key, ttl time.Duration) {
 
 // An open feed with renewals gets one event for each, although the dot stays the same; a feed without gets none.
 func TestFeedRenewals_OptIn(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	inLoggedBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		with := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
 		defer with.Close()
 		without := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{}))(t)
@@ -220,7 +222,7 @@ func TestFeedRenewals_OptIn(t *testing.T) {
 
 // A replica that missed a renewal logs it once it has caught up, so a majority of the logs always has it.
 func TestFeedRenewals_ReplicaCatchesUp(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+	inLoggedBucket(t, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		cursor := p[0].expectFeed(t, request.ChangeOptions{Since: request.SinceStart, Renewals: true}, "1h0m0s")
 		c.isolateAndMarkDown(p[2], p[0], p[1])
 		p[0].mustRenew(t, key, 5*time.Hour)
@@ -238,7 +240,7 @@ func TestFeedRenewals_ReplicaCatchesUp(t *testing.T) {
 
 // A feed that skipped renewals cannot be continued with them: it resets.
 func TestFeedRenewals_CursorWithoutRenewals(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	inLoggedBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		cursor := p[0].expectFeed(t, request.ChangeOptions{Since: request.SinceStart, Renewals: true}, "1h0m0s")
 		p[0].mustRenew(t, key, 5*time.Hour)
 		cursor = p[1].expectFeed(t, request.ChangeOptions{Since: cursor})
@@ -250,14 +252,14 @@ func TestFeedRenewals_CursorWithoutRenewals(t *testing.T) {
 // Below level 3 the option is rejected. After the upgrade, a feed from any earlier point resets, and a new one
 // continues without a reset although its log positions start before the upgrade.
 func TestFeedRenewals_Upgrade(t *testing.T) {
-	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+	inLoggedBucketAt(t, formatlevel.LoggedRenewals-1, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		if _, err := p[0].Watch(key.Bucket, request.ChangeOptions{Renewals: true}); !errors.Is(err, request.ErrLevel) {
 			t.Errorf("at level 2: got %v, want ErrLevel", err)
 		}
 		time.Sleep(5 * time.Minute)
 		old, then := p[0].expectFeed(t, request.ChangeOptions{}), time.Now().Format(time.RFC3339)
 		p[0].mustRenew(t, key, 5*time.Hour)
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		time.Sleep(time.Second)
 		for _, since := range []string{old, then} {
 			p[1].expectFeed(t, request.ChangeOptions{Since: since, Renewals: true}, "reset", "5h0m0s")
@@ -270,10 +272,10 @@ func TestFeedRenewals_Upgrade(t *testing.T) {
 
 // A member that was unreachable when a feed began, and reached level 3 only later, causes a reset.
 func TestFeedRenewals_MemberUpgradesLate(t *testing.T) {
-	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key storage.Key, _ []*testNode) {
+	inLoggedBucketAt(t, formatlevel.LoggedRenewals-1, func(t *testing.T, c *cluster, key storage.Key, _ []*testNode) {
 		up, late := c.nodes[0], c.nodes[2]
 		c.isolateAndMarkDown(late, c.nodes[:2]...)
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		time.Sleep(10 * time.Second)
 		f := must.Get(up.Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
 		defer f.Close()

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -44,11 +45,11 @@ func TestReplay_AfterManyWrites(t *testing.T) {
 // A write with a deadline needs no replay record, even if it looks for its operation as a delete does. Below their format
 // level, no write has one, because older nodes would merge the records as pins.
 func TestReplay_RecordsOnlyWhereNeeded(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.Pins-1, 3, func(t *testing.T, c *cluster) {
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
 		must.Do(t, p[0].putRetried(t, key, firstAttempt))
 
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		for _, n := range p {
 			o := n.attemptWithin(time.Second)
 			o.OpID = n.host

@@ -116,7 +116,7 @@ func TestDeadline_ClusterTimeJumps(t *testing.T) {
 
 // A forwarded put that a network partition delays beyond its deadline is not applied.
 func TestDeadline_DelayedForwardNotApplied(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		others[0].mustGet(t, key, "", request.ReadOptions{}) // opens the connections
 		c.disconnect(others[0], p...)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -524,14 +525,14 @@ func TestRetried_DuplicateIsNotRepeated(t *testing.T) {
 
 // Pins need format level 5, and are bounded, counted and collected.
 func TestRetried_PinLifecycle(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.Pins-1, 3, func(t *testing.T, c *cluster) {
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
 		must.Do(t, p[0].putRetried(t, key, retryAttempt))
 		if p[0].countPins(t, key) != 0 {
 			t.Error("a pin was stored below its format level")
 		}
 
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		for i := range causal.MaxPins + 3 {
 			must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: fmt.Sprint(i), RetryAge: time.Second}))
 		}

@@ -202,7 +202,7 @@ func TestKeyOrder_FullScanUsesRingOrder(t *testing.T) {
 // While a node of the first releases is in the cluster, scans use ring order so that it can resume their cursors. Such
 // a scan stays complete if the node is upgraded halfway.
 func TestKeyOrder_OldNodeForcesRingOrder(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, ring.FirstLevel, 3, func(t *testing.T, c *cluster) {
 		want := c.storeManyKeys(t)
 		c.nodes[2].setKeysHandler(nil)
 		var cursor string
@@ -269,7 +269,7 @@ func TestKeyOrder_IncompleteIndex(t *testing.T) {
 
 // A scan that loses its quorum ends with a QuorumError, and its cursor resumes it later.
 func TestKeyOrder_QuorumLost(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 		want := c.storeManyKeys(t)
 		var cursor string
 		var got []string

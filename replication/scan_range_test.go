@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -27,7 +28,7 @@ func (n *testNode) firstScanError(t *testing.T, o request.ScanOptions) error {
 // Below format level 3 a replica may ignore bounds and direction, so they are rejected, and cursors keep the format of
 // release 0.3.0. Sorted works unless a node has no key index.
 func TestRangeScan_BelowLevel3(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.RangeScans-1, 3, func(t *testing.T, c *cluster) {
 		want, n := c.storeManyKeys(t), c.nodes[0]
 		for _, o := range []request.ScanOptions{{Reverse: true}, {From: "key-2"}, {Before: "key-2"}} {
 			if err := n.firstScanError(t, o); !errors.Is(err, request.ErrLevel) {
@@ -83,7 +84,6 @@ func TestRangeScan_SortedWaitsForIndex(t *testing.T) {
 // A replica reads only the keys that a range returns, wherever the range starts.
 func TestRangeScan_CostProportionalToLimit(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		keys, n := c.storeManyKeys(t), c.nodes[0]
 		for first, o := range map[string]request.ScanOptions{
 			keys[len(keys)-1]: {Reverse: true},

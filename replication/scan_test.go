@@ -42,7 +42,7 @@ func TestScan_BucketDropped(t *testing.T) {
 
 // While a cluster grows, partitions have different numbers of replicas, and so different quorums.
 func TestScan_QuorumPerPartition(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
 		const all = 100
 		for i := range all {
 			c.nodes[0].mustPut(t, fmt.Sprint("key-", i), "v", request.WriteOptions{W: request.All})
@@ -87,7 +87,6 @@ func TestScan_PageByteLimit(t *testing.T) {
 // Reads with r=1 may miss a write, but the initial scan of a change feed, which backups use, must not.
 func TestFeed_InitialScanReadsQuorum(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, R: 1, Changes: ring.LogChanges}))(t)
 		time.Sleep(time.Second)
 		must.Get(c.nodes[0].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{W: request.All}))(t)
@@ -108,7 +107,6 @@ func TestFeed_InitialScanReadsQuorum(t *testing.T) {
 // ScanOptions.R overrides the bucket's r, so a scan of an r=1 bucket can include a key that one replica lacks.
 func TestScan_ReadQuorumOverride(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, R: 1}))(t)
 		time.Sleep(time.Second)
 		must.Get(c.nodes[0].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{W: request.All}))(t)
@@ -191,7 +189,6 @@ func TestFeed_IsolatedFormerReplica(t *testing.T) {
 // it must receive the key again, with both siblings.
 func TestFeed_SiblingsMergedAfterPartition(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
 		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.Changes = ring.LogChanges

@@ -19,7 +19,7 @@ import (
 // A network partition isolates the two nodes that are not replicas. They still accept writes as hints, serve reads from
 // them, and hand them off when the partition heals. The first write is made before any node has detected the partition.
 func TestSloppyQuorum_FallbacksAcceptWrites(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		for _, n := range others {
 			c.disconnect(n, p...)
@@ -58,7 +58,7 @@ func TestSloppyQuorum_FallbacksAcceptWrites(t *testing.T) {
 }
 
 func TestStrictQuorum_IgnoresFallbacks(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		c.disconnect(p[1], c.nodes...)
 		c.disconnect(p[2], c.nodes...)
@@ -135,9 +135,10 @@ func (a fallbackSplit) expectValues(t *testing.T, want string) {
 }
 
 // Fallbacks that have no hint for a key cannot conclude that it has no value. A read reports ErrNoReplica, and a write
-// that depends on the value is rejected, whichever fallback coordinates.
+// that depends on the value is rejected, whichever fallback coordinates. The conditions have strict=false, because they
+// would otherwise fail for lack of a majority before any value is read; see TestConditional_MinoritySide.
 func TestSloppyQuorum_FallbacksCannotProveAbsence(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		a := c.isolateFallbacks("default")
 		for i, n := range a.others {
 			outcome := func(err error) bool { // the second fallback forwards to the first and times out, so its outcome may be Unknown
@@ -150,7 +151,9 @@ func TestSloppyQuorum_FallbacksCannotProveAbsence(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * health.ProbeTimeout) // until then, a write is still sent to the silent primaries, with an unknown outcome
-			for name, o := range map[string]request.WriteOptions{"without options": {}, "with If-Match": {IfMatch: "a"}, "with w=1": {W: 1}} {
+			for name, o := range map[string]request.WriteOptions{
+				"without options": {}, "with If-Match": {IfMatch: "a", Strict: request.Off}, "with w=1": {W: 1},
+			} {
 				if _, err := a.deleteAt(t, n, o); !errors.Is(err, request.ErrNoReplica) || !outcome(err) || !request.Retryable(err) {
 					t.Errorf("delete %s at %s: %v", name, n.host, err)
 				}
@@ -163,7 +166,7 @@ func TestSloppyQuorum_FallbacksCannotProveAbsence(t *testing.T) {
 				t.Errorf("strict delete at %s: %v", n.host, err)
 			}
 		}
-		a.others[0].mustPut(t, a.key, "beside", request.WriteOptions{IfNoneMatch: "*"})
+		a.others[0].mustPut(t, a.key, "beside", request.WriteOptions{IfNoneMatch: "*", Strict: request.Off})
 		a.reconnect()
 		a.expectValues(t, "before+beside")
 	})
@@ -172,7 +175,7 @@ func TestSloppyQuorum_FallbacksCannotProveAbsence(t *testing.T) {
 // A delete without a context is rejected even if the fallbacks have a later write, because deleting only that would
 // resurrect the replicas' value. A delete with a context states what it removes, and is accepted.
 func TestSloppyQuorum_DeleteNeedsContext(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		a := c.isolateFallbacks("default")
 		a.others[0].mustPut(t, a.key, "later", request.WriteOptions{Context: a.before})
 		if _, err := a.deleteAt(t, a.others[1], request.WriteOptions{}); !errors.Is(err, request.ErrNoReplica) {
@@ -193,9 +196,9 @@ func TestSloppyQuorum_DeleteNeedsContext(t *testing.T) {
 }
 
 // In an lww bucket a write wins regardless of what it has seen. A delete among fallbacks therefore removes the
-// replicas' value, and a put with If-None-Match must be rejected.
+// replicas' value, and a put with If-None-Match must be rejected, even if it needs no majority of the primaries.
 func TestSloppyQuorum_DeleteInLWWBucket(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "last", Policy: ring.PolicyLWW}))(t)
 		time.Sleep(10 * time.Second) // until all nodes know it
 		a := c.isolateFallbacks("last")
@@ -204,7 +207,8 @@ func TestSloppyQuorum_DeleteInLWWBucket(t *testing.T) {
 				t.Errorf("renewal at %s: %v", n.host, err)
 			}
 		}
-		if _, err := a.others[0].Put(t.Context(), a.bucket, a.key, nil, request.WriteOptions{IfNoneMatch: "*"}); !errors.Is(err, request.ErrNoReplica) {
+		create := request.WriteOptions{IfNoneMatch: "*", Strict: request.Off}
+		if _, err := a.others[0].Put(t.Context(), a.bucket, a.key, nil, create); !errors.Is(err, request.ErrNoReplica) {
 			t.Errorf("put with If-None-Match: %v", err)
 		}
 		if r, err := a.deleteAt(t, a.others[1], request.WriteOptions{}); err != nil || r.Acks < 2 || r.Hinted == 0 {

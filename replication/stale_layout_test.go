@@ -179,7 +179,7 @@ func TestStaleLayout_NewStateUnavailable(t *testing.T) {
 // A coordinator that has created a version and then learns that it is no longer a replica forwards the write with the
 // same operation ID. If that fails, the outcome is Unknown.
 func TestStaleLayout_FormerCoordinatorForwards(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		c.setReplicasAt(t, key, []*testNode{p[1], p[2], others[0]}, p[1], p[2], others[0])
 		if r := p[0].mustPut(t, key, "u", request.WriteOptions{Strict: request.On}); r.Siblings != 1 {
@@ -209,7 +209,7 @@ func TestStaleLayout_ForwardedPutKeepsVersion(t *testing.T) {
 		"received by forwarding": func(_, others []*testNode) *testNode { return others[1] },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 5, func(t *testing.T, c *cluster) {
+			inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
 				key, p, others := c.nthKey(0)
 				p[0].mustPut(t, key, "t", request.WriteOptions{W: request.All})
 				c.setReplicasAt(t, key, []*testNode{p[1], p[2], others[0]}, p[1], p[2], others[0])

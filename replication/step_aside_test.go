@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/internal/peers"
@@ -130,7 +131,7 @@ func TestStepAside_AnnouncementExpires(t *testing.T) {
 
 // No node steps aside below the format level at which all members follow its announcement.
 func TestStepAside_RequiresFormatLevel(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.DiskStates-1, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		n.free.Store(diskMark / 2)
 		for _, want := range []peers.DiskState{peers.DiskOK, peers.DiskFull} {
@@ -139,7 +140,7 @@ func TestStepAside_RequiresFormatLevel(t *testing.T) {
 				t.Errorf("the disk counts as %v, want %v", got, want)
 			}
 			if want == peers.DiskOK {
-				c.raiseLevel(t)
+				c.net.Upgrade()
 			}
 		}
 	})

@@ -127,12 +127,7 @@ func TestUnitCreate_SharesMessages(t *testing.T) {
 
 // Nodes of an older release would reject the message that prepares a unit.
 func TestUnitCreate_BelowFormatLevel(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		reported := map[ring.NodeID]int{}
-		for _, n := range c.nodes {
-			reported[n.self] = formatlevel.PrepareUnits - 1
-		}
-		must.Get(c.nodes[0].agent.Propose(t.Context(), func(s *ring.State) (*ring.State, error) { return s.WithLevels(reported, 0) }))(t)
+	inClusterAt(t, formatlevel.PrepareUnits-1, 3, func(t *testing.T, c *cluster) {
 		time.Sleep(2 * time.Second)
 
 		if sent := c.countMessages(func() { c.nodes[0].mustPutAll(t, unitCreates("v")) }); sent != 3*unitTestKeys {

@@ -22,7 +22,6 @@ const unitTestKeys = 24
 func inUnitCluster(t *testing.T, size int, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	inCluster(t, size, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		time.Sleep(2 * time.Second)
 		f(t, c)
 	})
@@ -83,7 +82,7 @@ func (c *cluster) checkUnitStored(t *testing.T, value string, absent *testNode) 
 
 // From format level 5, each coordinator sends one message to each replica. Below it, each key has its own.
 func TestUnit_OneMessagePerReplica(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.Units-1, 3, func(t *testing.T, c *cluster) {
 		check := func(value string, want int64) {
 			for _, n := range c.nodes {
 				want += n.Counters.Messages.Load()
@@ -99,7 +98,7 @@ func TestUnit_OneMessagePerReplica(t *testing.T) {
 		}
 
 		check("old", 2*unitTestKeys)
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		check("new", 3*2)
 	})
 }
@@ -245,7 +244,7 @@ func (n *testNode) getUnits(t *testing.T, bucket string, keys ...string) string 
 // From format level 5, any node serves all keys with one message to each of three peers: of five nodes, any four
 // include two replicas of every key.
 func TestUnit_ReadsShareMessages(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
+	inClusterAt(t, formatlevel.Units-1, 5, func(t *testing.T, c *cluster) {
 		key, _ := c.createBucketAndKey(t, ring.PolicyLWW)
 		var keys, want []string
 		for _, put := range unitPuts("") {
@@ -257,7 +256,7 @@ func TestUnit_ReadsShareMessages(t *testing.T) {
 			t.Errorf("served %q at an old format level", got)
 		}
 
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		for _, n := range c.nodes {
 			before := n.Counters.Messages.Load()
 			got := n.getUnits(t, key.Bucket, keys...)
@@ -355,8 +354,7 @@ func TestUnit_ReadsIgnoreDroppedBucket(t *testing.T) {
 // From format level 7, only the coordinator of a new key looks it up. Older releases cannot decode a delta.
 func TestDelta_SavesLookups(t *testing.T) {
 	for level, lookupsPerKey := range map[int]int64{formatlevel.Deltas - 1: 3, formatlevel.Deltas: 1} {
-		inCluster(t, 3, func(t *testing.T, c *cluster) {
-			c.raiseLevelTo(t, level)
+		inClusterAt(t, level, 3, func(t *testing.T, c *cluster) {
 			time.Sleep(2 * time.Second)
 			countLookups := func() (sum int64) {
 				for _, n := range c.nodes {

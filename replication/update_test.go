@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/admission"
@@ -72,7 +73,6 @@ func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, ke
 func inUpdateBucket(t *testing.T, size int, bucket ring.Bucket, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), bucket))(t)
 		time.Sleep(time.Second)
 
@@ -565,7 +565,8 @@ func TestUpdate_QuotaRejectsOnlyGrowth(t *testing.T) {
 
 // Updates are not queued while a member may not know them, in a missing bucket, or through a relay.
 func TestUpdate_NoQueue(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+	inClusterAt(t, formatlevel.QueuedUpdates-1, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
 		wantNoQueue := func(reason string, key storage.Key) {
 			if _, err := p[1].update(t.Context(), key, "add a"); !errors.Is(err, update.ErrNoQueue) {
 				t.Errorf("%s: %v", reason, err)
@@ -573,7 +574,7 @@ func TestUpdate_NoQueue(t *testing.T) {
 		}
 
 		wantNoQueue("below the format level", key)
-		c.raiseLevel(t)
+		c.net.Upgrade()
 		p[1].mustUpdate(t, key, "add a")
 		wantNoQueue("missing bucket", storage.Key{Bucket: "missing", Key: "k"})
 

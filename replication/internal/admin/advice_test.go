@@ -33,7 +33,7 @@ func TestStage_RejectsNamesakeOfDeadMember(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.adoptSettings(t, func(s *ring.Settings) { s.AutoJoin = true }, c.nodes...)
 		lost, n := c.fail(t)
-		fresh := ring.Peer{ID: 99, Name: lost.Name, RPC: "elsewhere:1", Nonce: 1}
+		fresh := ring.Peer{ID: 99, Name: lost.Name, RPC: "elsewhere:1", Nonce: 1, Level: ring.Level}
 		c.Members.Store(new(append(slices.Clone(c.Peers()), fresh)))
 		remedy := diagnosis.ReplaceCommand(lost.ID, fresh.ID)
 
@@ -62,7 +62,7 @@ func TestStage_RejectsNamesakeOfDeadMember(t *testing.T) {
 func TestPlan_RefusesNamesakeOfDeadMember(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		last := slices.MaxFunc(c.nodes, func(a, b *testNode) int { return cmp.Compare(a.ID, b.ID) })
-		fresh := ring.Peer{ID: 99, Name: last.Name, RPC: "elsewhere:1", Nonce: 1}
+		fresh := ring.Peer{ID: 99, Name: last.Name, RPC: "elsewhere:1", Nonce: 1, Level: ring.Level}
 		c.Members.Store(new(append(slices.Clone(c.Peers()), fresh)))
 		must.Do(t, last.Stage(t.Context(), []request.LayoutStep{{Verb: ring.VerbAdd, Node: fresh.ID.String()}}))
 		lost, n := c.fail(t)

@@ -24,7 +24,8 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 			n.health.MarkDown(old, "it died")
 		}
 		peers := append(slices.DeleteFunc(slices.Clone(c.Peers()), func(p ring.Peer) bool { return p.ID == old }),
-			ring.Peer{ID: 99, Name: "n2", RPC: "n2:1", Nonce: 2}, ring.Peer{ID: 98, Name: "n2", RPC: "elsewhere:1", Nonce: 3})
+			ring.Peer{ID: 99, Name: "n2", RPC: "n2:1", Nonce: 2, Level: ring.Level},
+			ring.Peer{ID: 98, Name: "n2", RPC: "elsewhere:1", Nonce: 3, Level: ring.Level})
 		c.Members.Store(&peers)
 
 		for _, n := range left {
@@ -81,7 +82,8 @@ func TestStatus_ListsExpelledProcessUntilReplaced(t *testing.T) {
 		}))(t)
 		members := c.Peers()
 		for address, want := range map[string]int{"n9:1": 2, "n9:2": 1} {
-			peers := append(slices.Clone(members), ring.Peer{ID: 77, Name: "n9", RPC: "n9:2"}, ring.Peer{ID: 78, Name: "n9", RPC: address})
+			peers := append(slices.Clone(members),
+				ring.Peer{ID: 77, Name: "n9", RPC: "n9:2", Level: ring.Level}, ring.Peer{ID: 78, Name: "n9", RPC: address, Level: ring.Level})
 			c.Members.Store(&peers)
 			if s := c.nodes[0].Status(t.Context()); len(s.Strangers) != want {
 				t.Errorf("with a new process at %s, non-members are %+v, want %d", address, s.Strangers, want)
@@ -96,7 +98,7 @@ func TestAutoJoin_DoesNotAddWipedNodeAsNew(t *testing.T) {
 	withCluster(t, 4, func(t *testing.T, c *testCluster) {
 		c.adoptSettings(t, func(s *ring.Settings) { s.AutoJoin = true }, c.nodes...)
 		lost := slices.MaxFunc(c.Peers(), func(a, b ring.Peer) int { return cmp.Compare(a.ID, b.ID) }) // not the layout leader
-		fresh := ring.Peer{ID: lost.ID - 1, Name: lost.Name, RPC: lost.RPC, Nonce: 2}
+		fresh := ring.Peer{ID: lost.ID - 1, Name: lost.Name, RPC: lost.RPC, Nonce: 2, Level: ring.Level}
 		for _, n := range c.nodes {
 			if n.ID == lost.ID {
 				continue

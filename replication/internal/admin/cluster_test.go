@@ -37,6 +37,12 @@ type testNode struct {
 // withCluster runs f on a newly bootstrapped cluster of size nodes, with N = 3.
 func withCluster(t *testing.T, size int, f func(t *testing.T, c *testCluster)) {
 	t.Helper()
+	withClusterAt(t, ring.Level, size, f)
+}
+
+// withClusterAt is withCluster at the given format level.
+func withClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *testCluster)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{t: t}
 		logger := slog.New(slog.NewTextHandler(&c.log, nil))
@@ -48,7 +54,7 @@ func withCluster(t *testing.T, size int, f func(t *testing.T, c *testCluster)) {
 			}
 			return o, err
 		}
-		c.Network = testcluster.NewNetwork(t, testcluster.NetworkOptions{Hosts: size, Coordinate: coordinate, Abstain: replication.Abstains})
+		c.Network = testcluster.NewNetwork(t, testcluster.NetworkOptions{Hosts: size, Level: level, Coordinate: coordinate, Abstain: replication.Abstains})
 		f(t, c)
 	})
 }

@@ -11,7 +11,7 @@ import (
 
 // Raising the format level rules out a downgrade, so upgraded nodes log a warning while an old node remains.
 func TestFormatLevel_WarnsBeforeRising(t *testing.T) {
-	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+	withClusterAt(t, ring.FirstLevel, 3, func(t *testing.T, c *testCluster) {
 		peers := slices.Clone(c.Peers())
 		upgrade := func(upgraded int) ring.Peer {
 			for i := range peers {
@@ -55,7 +55,7 @@ func TestFormatLevel_MixedVersions(t *testing.T) {
 		"held above the oldest node": {[]int{ring.Level, 2, 1}, 2, 1, "level 1 until these nodes are upgraded: LAST."},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCluster(t, 3, func(t *testing.T, c *testCluster) {
+			withClusterAt(t, ring.FirstLevel, 3, func(t *testing.T, c *testCluster) {
 				peers := slices.Clone(c.Peers())
 				for i := range peers {
 					peers[i].Level = tc.levels[i]

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -24,16 +25,6 @@ func (n *testNode) historyAfterSample(t *testing.T) (h request.History, total re
 	return h, total
 }
 
-// raiseLevel completes the upgrade to the newest format level.
-func (c *testCluster) raiseLevel(t *testing.T) {
-	t.Helper()
-	levels := make(map[ring.NodeID]int)
-	for _, n := range c.nodes {
-		levels[n.ID] = ring.Level
-	}
-	must.Get(c.nodes[0].Agent.Propose(t.Context(), func(s *ring.State) (*ring.State, error) { return s.WithLevels(levels, 0) }))(t)
-}
-
 func eventTexts(h request.History) (texts []string) {
 	for _, e := range h.Events {
 		texts = append(texts, e.Text)
@@ -44,7 +35,7 @@ func eventTexts(h request.History) (texts []string) {
 // Each request counts once, whichever node receives it and coordinates it. A missing key is no error, a lost quorum is
 // one, and the requests of a member stay in the history when it fails. Members are not queried below format level 3.
 func TestHistory_CountsRequestsAndErrors(t *testing.T) {
-	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+	withClusterAt(t, formatlevel.TrafficHistory-1, 3, func(t *testing.T, c *testCluster) {
 		first, third := c.nodes[0], c.nodes[2]
 		for i := range 30 {
 			c.nodes[i%3].mustPut(t, fmt.Sprint(i), "v", request.WriteOptions{})
@@ -55,7 +46,7 @@ func TestHistory_CountsRequestsAndErrors(t *testing.T) {
 		if h, total := first.historyAfterSample(t); total.Requests != 10 || len(h.Missing) != 2 {
 			t.Errorf("before the upgrade: got %+v without %v, want only the 10 local requests", total, h.Missing)
 		}
-		c.raiseLevel(t)
+		c.Upgrade()
 		if h, total := first.historyAfterSample(t); total.Requests != 31 || total.Errors != 0 || h.Missing != nil {
 			t.Errorf("got %+v without %v, want 31 requests and no errors", total, h.Missing)
 		}
@@ -93,7 +84,6 @@ func TestHistory_CountsRejections(t *testing.T) {
 func TestHistory_Events(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		first, third := c.nodes[0], c.nodes[2]
-		c.raiseLevel(t)
 		must.Get(first.CreateBucket(t.Context(), ring.Bucket{Name: "carts"}))(t)
 		synctest.Wait() // otherwise successive changes may be recorded as one
 		must.Get(first.SetBucket(t.Context(), "carts", func(b ring.Bucket) (ring.Bucket, error) { b.Strict = true; return b, nil }))(t)

@@ -16,7 +16,7 @@ import (
 
 // addNonMember makes gossip list a process that is not a member.
 func (c *testCluster) addNonMember(id ring.NodeID, name string) {
-	peers := append(slices.Clone(c.Peers()), ring.Peer{ID: id, Name: name, Zone: "z", RPC: name + ":1", Nonce: 1})
+	peers := append(slices.Clone(c.Peers()), ring.Peer{ID: id, Name: name, Zone: "z", RPC: name + ":1", Nonce: 1, Level: ring.Level})
 	c.Members.Store(&peers)
 }
 

@@ -30,7 +30,13 @@ func (staticMembers) Subscribe(func())     {}
 
 func firstState(t *testing.T, members ...ring.Member) *ring.State {
 	t.Helper()
-	return must.Get(ring.First(ring.FirstOptions{Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32), Partitions: 8, Replicas: 3, Members: members}))(t)
+	levels := map[ring.NodeID]int{}
+	for _, m := range members {
+		levels[m.ID] = ring.Level
+	}
+	return must.Get(ring.First(ring.FirstOptions{
+		Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32), Partitions: 8, Replicas: 3, Members: members, Levels: levels,
+	}))(t)
 }
 
 // blackholeNetwork never responds.
@@ -66,7 +72,9 @@ func newIsolatedOperator(t *testing.T) (*Operator, *ring.State) {
 func TestStage_ReplacementInheritsWeightAndZone(t *testing.T) {
 	old := ring.Member{ID: 2, Name: "old", Weight: 200, Zone: "rack2", RPC: "old:1"}
 	state := firstState(t, ring.Member{ID: 1, Weight: 100, RPC: "n1:1"}, old)
-	op := &Operator{opts: Options{Members: staticMembers{{ID: 77, Name: "new", Zone: "z"}, {ID: 78, Name: old.Name, Zone: "z"}}}}
+	op := &Operator{opts: Options{Members: staticMembers{
+		{ID: 77, Name: "new", Zone: "z", Level: ring.Level}, {ID: 78, Name: old.Name, Zone: "z", Level: ring.Level},
+	}}}
 	for with, zone := range map[string]string{"new": "z", ring.NodeID(78).String(): "rack2"} {
 		step, err := op.resolveStep(state, request.LayoutStep{Verb: ring.VerbReplace, Node: old.ID.String(), With: with})
 		if err != nil || step.Member.Weight != 200 || step.Member.Zone != zone {

@@ -26,7 +26,6 @@ func (n *testNode) planReplicas(t *testing.T, replicas int) request.Plan {
 func TestPlan_ReplicationFactor(t *testing.T) {
 	withCluster(t, 5, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
-		c.raiseLevel(t)
 		for _, b := range []ring.Bucket{{Name: "weak", R: 1, W: 1}, {Name: "wide", R: 1, W: int(request.All)}} {
 			b.Policy = ring.PolicyLWW
 			must.Get(n.CreateBucket(t.Context(), b))(t)
@@ -59,7 +58,6 @@ func TestPlan_ReplicationFactor(t *testing.T) {
 func TestRevert_ReplicationFactor(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
-		c.raiseLevel(t)
 
 		// The partitions that n2 is to keep cannot move while it is down.
 		c.cut(c.nodes[2], c.nodes[:2]...)

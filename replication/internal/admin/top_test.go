@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -18,7 +19,6 @@ import (
 func TestTop_HotKey(t *testing.T) {
 	withCluster(t, 4, func(t *testing.T, c *testCluster) {
 		const hot = "hot\xff"
-		c.raiseLevel(t)
 		c.nodes[0].mustPut(t, hot, "v", request.WriteOptions{})
 
 		var callers sync.WaitGroup
@@ -55,13 +55,13 @@ func TestTop_HotKey(t *testing.T) {
 }
 
 func TestTop_MissingMembers(t *testing.T) {
-	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+	withClusterAt(t, formatlevel.TrafficSamples-1, 3, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
 		if top := must.Get(n.Top(t.Context()))(t); !slices.Equal(top.Missing, []string{"n1", "n2"}) {
 			t.Errorf("at an old format level, %v are missing", top.Missing)
 		}
 
-		c.raiseLevel(t)
+		c.Upgrade()
 		c.cut(n, c.nodes[2])
 		if top := must.Get(n.Top(t.Context()))(t); !slices.Equal(top.Missing, []string{"n2"}) {
 			t.Errorf("without a link to n2, %v are missing", top.Missing)

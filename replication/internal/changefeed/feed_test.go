@@ -92,14 +92,8 @@ func withFeed(t *testing.T, f func(t *testing.T, feed *Feed, a *singleNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Options{Nodes: 1})
 		a, node := &singleNode{Node: c.Nodes[0], cluster: c}, background.NewLifecycle(clock.System{}, 1, new(atomic.Int64))
-		state, err := a.ClusterState().WithLevels(map[ring.NodeID]int{a.ID: ring.Level}, 0)
-		if err == nil {
-			state, err = state.WithBucket(ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges})
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Install(state)
+		bucket := ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}
+		c.Install(must.Get(a.ClusterState().WithBucket(bucket))(t))
 		feed := New(Options{
 			Self: a.ID, Store: a.Store, Cluster: a, Lifecycle: node, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})

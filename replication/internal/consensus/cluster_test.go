@@ -366,18 +366,25 @@ func (w *testCluster) startProposers(each int) func() map[string]uint64 {
 	}
 }
 
-// firstState returns version 1 of a cluster whose members, 1 to count, are all voters.
+// firstState returns version 1 of a cluster with the members 1 to count, of which the first five are voters.
 func firstState(t testing.TB, count int) *ring.State {
 	t.Helper()
-	var members []ring.Member
-	for id := ring.NodeID(1); int(id) <= count; id++ {
-		members = append(members, ring.Member{ID: id, Name: fmt.Sprintf("n%d", id), Weight: 100, RPC: fmt.Sprintf("n%d:7421", id)})
-	}
-	state := must.Get(ring.First(ring.FirstOptions{
+	return firstStateAt(t, ring.Level, count, 8)
+}
+
+// firstStateAt is firstState with a given format level and number of partitions. Below formatlevel.VoterSubset, all
+// members are voters.
+func firstStateAt(t testing.TB, level, count, partitions int) *ring.State {
+	t.Helper()
+	opts := ring.FirstOptions{
 		Cluster: "0123456789abcdef0123456789abcdef", Secret: bytes.Repeat([]byte{7}, 32), EraRandom: 42,
-		Partitions: 8, Replicas: 3, Members: members, Settings: ring.Settings{AutoBuckets: true},
-	}))(t)
-	return state
+		Partitions: partitions, Replicas: 3, Settings: ring.Settings{AutoBuckets: true}, Levels: map[ring.NodeID]int{},
+	}
+	for id := ring.NodeID(1); int(id) <= count; id++ {
+		opts.Members = append(opts.Members, ring.Member{ID: id, Name: fmt.Sprintf("n%d", id), Weight: 100, RPC: fmt.Sprintf("n%d:7421", id)})
+		opts.Levels[id] = level
+	}
+	return must.Get(ring.First(opts))(t)
 }
 
 func successorWithBucket(t *testing.T, state *ring.State, bucket string) *ring.State {

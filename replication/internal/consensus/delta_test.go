@@ -16,19 +16,6 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// largeState returns version 1 of a cluster at format level 3, in which nodes 1 to 5 vote.
-func largeState(t testing.TB, count, partitions int) *ring.State {
-	t.Helper()
-	small := firstState(t, count)
-	levels := map[ring.NodeID]int{}
-	for _, m := range small.Members {
-		levels[m.ID] = formatlevel.StateDeltas
-	}
-	return must.Get(ring.First(ring.FirstOptions{
-		Cluster: small.Cluster, Secret: small.Secret, Partitions: partitions, Replicas: 3, Members: small.Members, Levels: levels,
-	}))(t)
-}
-
 func TestDelta_RoundTrip(t *testing.T) {
 	text := rapid.SliceOf(rapid.SampledFrom([]byte("ab}")))
 	property.Check(t, func(t *rapid.T) {
@@ -65,7 +52,7 @@ func FuzzApplyDelta(f *testing.F) {
 // that missed more than the history holds gets the whole state.
 func TestDelta_Traffic(t *testing.T) {
 	must.SkipUnlessLong(t)
-	first := largeState(t, 9, 1024)
+	first := firstStateAt(t, ring.Level, 9, 1024)
 	withCluster(t, 9, first, func(t *testing.T, w *testCluster) {
 		version := 0
 		decide := func(count int) (traffic int) {
@@ -94,7 +81,7 @@ func TestDelta_Traffic(t *testing.T) {
 
 // A node that cannot apply a delta fetches the whole state.
 func TestDelta_FallsBackToWholeState(t *testing.T) {
-	withCluster(t, 7, largeState(t, 7, 8), func(t *testing.T, w *testCluster) {
+	withCluster(t, 7, firstState(t, 7), func(t *testing.T, w *testCluster) {
 		w.agent(7).history.states[0].raw = bytes.Repeat([]byte("x"), 10_000)
 		want := w.mustPropose(1, "b")
 		time.Sleep(time.Second)
@@ -105,7 +92,7 @@ func TestDelta_FallsBackToWholeState(t *testing.T) {
 }
 
 func TestDelta_NotBelowLevel3(t *testing.T) {
-	first := firstState(t, 3)
+	first := firstStateAt(t, formatlevel.StateDeltas-1, 3, 8)
 	var h history
 	h.add(first)
 	if m := h.compress(Message{Base: first.Name(), State: successorWithBucket(t, first, "b").Raw()}); m.Delta != nil {
@@ -115,7 +102,7 @@ func TestDelta_NotBelowLevel3(t *testing.T) {
 
 // A node that is cut off from a large cluster cannot take it over by declaring only the voters lost.
 func TestForce_NeedsMajorityOfRemainingMembers(t *testing.T) {
-	withCluster(t, 9, largeState(t, 9, 8), func(t *testing.T, w *testCluster) {
+	withCluster(t, 9, firstState(t, 9), func(t *testing.T, w *testCluster) {
 		force := func(state *ring.State) (*ring.State, error) {
 			return state.ForcedWithout([]ring.NodeID{1, 2, 3, 4, 5}, 9, 0, 1)
 		}
@@ -134,7 +121,7 @@ func TestForce_NeedsMajorityOfRemainingMembers(t *testing.T) {
 
 // The members that an edit would make voters cannot decide it, even if they are all up.
 func TestVoters_OldMajorityDecidesChange(t *testing.T) {
-	withCluster(t, 9, largeState(t, 9, 8), func(t *testing.T, w *testCluster) {
+	withCluster(t, 9, firstState(t, 9), func(t *testing.T, w *testCluster) {
 		failed := func(id ring.NodeID) bool { return id <= 3 }
 		replace := func(state *ring.State) (*ring.State, error) {
 			return state.WithVoters(func(id ring.NodeID) bool { return !failed(id) }, failed)

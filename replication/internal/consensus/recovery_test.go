@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -53,8 +54,8 @@ func TestRecovery_DecidesAcceptedValue(t *testing.T) {
 // Voters that all start recovery at the same time do not livelock.
 func TestRecovery_ConcurrentVotersConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const voters = 9
-		first := firstState(t, voters)
+		const voters = 9 // more than a newer format level has, which makes a livelock likelier
+		first := firstStateAt(t, formatlevel.VoterSubset-1, voters, 8)
 		w := newTestCluster(t, voters, first)
 		for id := range w.logs { // each voter accepts a different value, so none has a majority
 			value := successorWithBucket(t, first, "b"+id.String())

@@ -31,7 +31,12 @@ type testMember struct {
 
 func newCluster(t *testing.T) *testCluster {
 	t.Helper()
-	c := &testCluster{Cluster: testcluster.New(t, testcluster.Options{Nodes: 4}), members: map[ring.NodeID]*testMember{}}
+	return newClusterAt(t, ring.Level)
+}
+
+func newClusterAt(t *testing.T, level int) *testCluster {
+	t.Helper()
+	c := &testCluster{Cluster: testcluster.New(t, testcluster.Options{Nodes: 4, Level: level}), members: map[ring.NodeID]*testMember{}}
 	c.Install(c.Next(func(d *ring.State) { d.Reaping, d.Settings.GraceMillis = true, 1 }))
 	for _, n := range c.Nodes {
 		m := &testMember{Node: n}

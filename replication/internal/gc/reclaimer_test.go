@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
@@ -66,7 +67,6 @@ func TestReclaimer_NeedsMajority(t *testing.T) {
 	} {
 		for dissenters := 1; dissenters <= 2; dissenters++ {
 			c := newCluster(t)
-			c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
 			k := c.defaultKey()
 			k.storeOnReplicas(t, expired)
 			k.other.storeObject(t, k, expired, true)
@@ -86,7 +86,6 @@ func TestReclaimer_NeedsMajority(t *testing.T) {
 func TestReclaimer_SilentReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
 		k := c.defaultKey()
 		k.storeOnReplicas(t, largeExpired())
 		c.Before(func(ctx context.Context, m *testcluster.Message) error {
@@ -108,7 +107,6 @@ func TestReclaimer_SilentReplica(t *testing.T) {
 // A renewal that arrives while the replicas are being asked survives.
 func TestReclaimer_KeepsConcurrentRenewal(t *testing.T) {
 	c := newCluster(t)
-	c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
 	k, expired := c.defaultKey(), largeExpired()
 	k.storeOnReplicas(t, expired)
 	c.onFirst(kindExpired, func(ring.NodeID) error {
@@ -122,7 +120,7 @@ func TestReclaimer_KeepsConcurrentRenewal(t *testing.T) {
 
 // Nothing is reclaimed below format level 3, or on a lone replica until its bucket opts in.
 func TestReclaimer_LevelAndOptIn(t *testing.T) {
-	c := newCluster(t)
+	c := newClusterAt(t, formatlevel.Reclaiming-1)
 	k := c.defaultKey()
 	m := k.replicas[0]
 	k.storeOnReplicas(t, largeExpired())

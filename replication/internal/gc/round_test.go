@@ -15,7 +15,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
@@ -319,14 +318,6 @@ func incrementedBy(t *testing.T, o *causal.Object, dot causal.Dot) *causal.Objec
 	return must.Get(document.Edit(o, causal.Write{Op: op, Policy: causal.Merge, Generation: 1}, w, func(d *document.Document) error { return d.Apply(u, w) }))(t)
 }
 
-// newFoldCluster returns a cluster at formatlevel.CounterFolding, and a key in it.
-func newFoldCluster(t *testing.T) (*testCluster, placedKey) {
-	t.Helper()
-	c := newCluster(t)
-	c.Install(c.Next(func(d *ring.State) { d.Format = formatlevel.CounterFolding }))
-	return c, c.defaultKey()
-}
-
 // readCounters returns the number of counter entries and context actors that a member stores for k, and the document's
 // JSON.
 func (m *testMember) readCounters(t *testing.T, k placedKey) (entries, actors int, rendered string) {
@@ -338,7 +329,8 @@ func (m *testMember) readCounters(t *testing.T, k placedKey) (entries, actors in
 
 // The first round folds the counters of retired actors, and the second prunes those actors from the context.
 func TestFold_RetiredActors(t *testing.T) {
-	c, k := newFoldCluster(t)
+	c := newCluster(t)
+	k := c.defaultKey()
 	const retired = 6
 	o := counterDocument(t, retired)
 	k.storeOnReplicas(t, o)
@@ -366,7 +358,7 @@ func TestFold_ExpiringDocument(t *testing.T) {
 	renew := func(d *document.Document) error { return d.Apply(&document.Update{}, w) }
 	o := must.Get(document.Edit(counterDocument(t, 6), causal.Write{Generation: 1}, w, renew))(t)
 
-	_, k := newFoldCluster(t)
+	k := newCluster(t).defaultKey()
 	k.storeOnReplicas(t, o)
 	must.Do(t, k.replicas[0].runPass())
 	if entries, _, rendered := k.replicas[1].readCounters(t, k); entries != 2 || rendered != `{"n":6}` {
@@ -384,7 +376,8 @@ func TestFold_ExpiringDocument(t *testing.T) {
 // A fallback hands off a newer counter after the prepare step, and deletes its hint before the raise. The fold must not
 // go ahead.
 func TestFold_LateCounterNotCountedTwice(t *testing.T) {
-	c, k := newFoldCluster(t)
+	c := newCluster(t)
+	k := c.defaultKey()
 	o := counterDocument(t, 6)
 	k.storeOnReplicas(t, o)
 	newer := incrementedBy(t, o, causal.Dot{Actor: 3, Counter: 2})

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
@@ -25,10 +26,8 @@ func (env *testEnv) DeliverBatch(ctx context.Context, to ring.NodeID, records []
 	return stored, nil
 }
 
-// storeHintsForOneNode sets the format level, and stores hints for one target, which it returns with the keys.
-func (env *testEnv) storeHintsForOneNode(level, count int) (target ring.NodeID, keys []storage.Key) {
-	env.cluster.Install(env.cluster.Next(func(next *ring.State) { next.Format = level }))
-	synctest.Wait()
+// storeHintsForOneNode stores hints for one target, which it returns with the keys.
+func (env *testEnv) storeHintsForOneNode(count int) (target ring.NodeID, keys []storage.Key) {
 	_, primaries := env.findKey(0, false)
 	for i := 0; len(keys) < count; i++ {
 		if k, p := env.findKey(i, false); slices.Contains(p, primaries[0]) {
@@ -41,9 +40,9 @@ func (env *testEnv) storeHintsForOneNode(level, count int) (target ring.NodeID, 
 
 // Hints go in batches from format level 3, and singly below it. A hint that a batch fails to store is sent again alone.
 func TestHandoff_Batches(t *testing.T) {
-	for level, want := range map[int][]int{2: nil, 3: {44, 256}} {
-		runTest(t, Options{}, func(t *testing.T, env *testEnv) {
-			target, keys := env.storeHintsForOneNode(level, 300)
+	for level, want := range map[int][]int{formatlevel.JoinBatches - 1: nil, formatlevel.JoinBatches: {44, 256}} {
+		runTestAt(t, level, Options{}, func(t *testing.T, env *testEnv) {
+			target, keys := env.storeHintsForOneNode(300)
 			env.rejectInBatch = keys[3].Key
 			env.handoff.Kick()
 			time.Sleep(time.Second)
@@ -59,8 +58,8 @@ func TestHandoff_Batches(t *testing.T) {
 
 // A response to a batch acknowledges only the hints that it lists.
 func TestHandoff_BatchKeepsRejectedHints(t *testing.T) {
-	runTest(t, Options{}, func(t *testing.T, env *testEnv) {
-		target, keys := env.storeHintsForOneNode(3, 8)
+	runTestAt(t, ring.Level, Options{}, func(t *testing.T, env *testEnv) {
+		target, keys := env.storeHintsForOneNode(8)
 		env.setRejecting(target, true)
 		env.handoff.Kick()
 		synctest.Wait()

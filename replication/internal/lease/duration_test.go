@@ -26,10 +26,8 @@ func runNow(f func()) { f() }
 func (f *fixture) request(duration time.Duration) bool {
 	f.holder.DiscardLeases()
 	f.holder.distance = func(ring.NodeID) time.Duration { return duration / 3 }
-	state := *f.holderNode.ClusterState()
-	state.Format = formatlevel.LongLeases
 	grantor, now := f.holder.grantorState(f.grantorNode.ID), time.Now()
-	f.holder.requestLeases(f.grantorNode.ID, grantor, &state, now)
+	f.holder.requestLeases(f.grantorNode.ID, grantor, f.holderNode.ClusterState(), now)
 	return grantor.leases.Load().byPartition[f.partition].expiry.Sub(now) == duration*5/6
 }
 
@@ -72,7 +70,7 @@ func TestGrantor_RestartAfterLongLease(t *testing.T) {
 
 // Below format level 3, a holder asks only for the duration that older grantors know.
 func TestHolder_ShortLeaseInMixedCluster(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	withFixtureAt(t, formatlevel.LongLeases-1, func(t *testing.T, f *fixture) {
 		f.holder.distance = func(ring.NodeID) time.Duration { return time.Second }
 		for range 3 {
 			time.Sleep(MaxDuration)

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -90,14 +91,18 @@ func (m *Machine) FlipBit(offset func(size int64) int64) {
 	must.Do(m.t, f.Close())
 }
 
-// initialState returns the first cluster state for the given machines.
-func initialState(t testing.TB, replicas, partitions int, machines ...*Machine) *ring.State {
+// initialState returns the first cluster state for the given machines, all of which support opts.Level.
+func initialState(t testing.TB, opts Options, machines ...*Machine) *ring.State {
 	t.Helper()
-	opts := ring.FirstOptions{Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32), Partitions: partitions, Replicas: replicas}
-	for _, m := range machines {
-		opts.Members = append(opts.Members, ring.Member{ID: m.ID, Name: m.Name, Weight: 100, RPC: m.Name + ":1"})
+	first := ring.FirstOptions{
+		Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32),
+		Partitions: cmp.Or(opts.Partitions, 8), Replicas: cmp.Or(opts.Replicas, 3), Levels: map[ring.NodeID]int{},
 	}
-	return must.Get(ring.First(opts))(t)
+	for _, m := range machines {
+		first.Members = append(first.Members, ring.Member{ID: m.ID, Name: m.Name, Weight: 100, RPC: m.Name + ":1"})
+		first.Levels[m.ID] = cmp.Or(opts.Level, ring.Level)
+	}
+	return must.Get(ring.First(first))(t)
 }
 
 // Clock is a clock with an adjustable wall time offset and suspend time.
