@@ -30,7 +30,7 @@ const pathPuts = 8
 
 // commitPath is one way in which a put can reach its acknowledgement.
 type commitPath struct {
-	nodes   int
+	nodes   int // with four, the last primary is down, and the fallback takes its place
 	options request.WriteOptions
 	// send writes "v" to some of a.keys through their coordinator, and calls done as soon as each put returns.
 	send func(a *ackTest, o request.WriteOptions, done func(key storage.Key, err error))
@@ -42,6 +42,7 @@ var commitPaths = map[string]commitPath{
 	"alone":                    {nodes: 3, send: (*ackTest).putAlone, maxMessages: 2},
 	"operation ID":             {nodes: 3, send: (*ackTest).putAlone, maxMessages: 3, options: request.WriteOptions{OpID: "op"}},
 	"unsynced":                 {nodes: 3, send: (*ackTest).putAlone, maxMessages: 2, options: request.WriteOptions{Unsynced: request.On}},
+	"fallback":                 {nodes: 4, send: (*ackTest).putAlone, maxMessages: 2},
 	"single replica":           {nodes: 1, send: (*ackTest).putAlone},
 	"single replica, unsynced": {nodes: 1, send: (*ackTest).putAlone, options: request.WriteOptions{Unsynced: request.On}},
 	"group":                    {nodes: 3, send: (*ackTest).putInGroup, maxMessages: 2},
@@ -50,7 +51,8 @@ var commitPaths = map[string]commitPath{
 	"unit of creates":          {nodes: 3, send: (*ackTest).putInBatch, maxMessages: 4, options: request.WriteOptions{IfNoneMatch: "*"}},
 }
 
-// ackTest is a cluster in which one commitPath is tested. p and disks are in the preference order of the partition.
+// ackTest is a cluster in which one commitPath is tested. p has the running primaries, and disks the disks of all
+// running nodes, both in the preference order of the partition.
 type ackTest struct {
 	commitPath
 	t         *testing.T
@@ -70,6 +72,10 @@ func forEachCommitPath(t *testing.T, f func(t *testing.T, a *ackTest)) {
 		t.Run(name, func(t *testing.T) {
 			inIdleClusterOf(t, path.nodes, func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk) {
 				a := &ackTest{commitPath: path, t: t, cluster: c, p: p, disks: disks, partition: partitionOf(c, key)}
+				if len(disks) > len(p) {
+					a.stopLastPrimary()
+				}
+
 				a.chooseKeys()
 				commit := func() { a.commit(request.All, func(storage.Key) {}) }
 				commit()
@@ -80,6 +86,15 @@ func forEachCommitPath(t *testing.T, f func(t *testing.T, a *ackTest)) {
 			})
 		})
 	}
+}
+
+// stopLastPrimary makes the coordinator send the last primary's copy to a fallback, as a hint.
+func (a *ackTest) stopLastPrimary() {
+	last := len(a.p) - 1
+	a.p[last].stop()
+	a.p[0].Health.MarkDown(a.p[last].self, "stopped")
+	a.p = a.p[:last]
+	a.disks = slices.Delete(a.disks, last, last+1)
 }
 
 func (a *ackTest) chooseKeys() {
@@ -173,7 +188,7 @@ func TestAck_FollowsFsync(t *testing.T) {
 		}
 		for i, disk := range a.disks {
 			disk.setDelay(fsyncTime)
-			a.commit(request.All, a.wantDelay(fsyncTime, "the fsync of "+a.p[i].host))
+			a.commit(request.All, a.wantDelay(fsyncTime, fmt.Sprint("the fsync of disk ", i)))
 			disk.setDelay(0)
 		}
 	})
@@ -193,12 +208,15 @@ func TestAck_FollowsLease(t *testing.T) {
 func TestAck_FollowsLocalCommit(t *testing.T) {
 	const stall = baseReplicaTimeout / 2
 	forEachCommitPath(t, func(t *testing.T, a *ackTest) {
+		fillerKey := a.keys[0] // of a partition that the coordinator stores
+		a.chooseKeys()
+
 		var filling sync.WaitGroup
 		defer filling.Wait()
 		a.disks[0].rotationDelay.Store(int64(stall))
 		filling.Go(func() { // overflows the first memtable, which rotates the WAL
 			filler := testcluster.Object(testcluster.Write(1, 1, strings.Repeat("x", 900<<10)))
-			if _, err := a.p[0].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: "filler"}, filler, storage.KindJoin); err != nil {
+			if _, err := a.p[0].replica.JoinLocal(t.Context(), fillerKey, filler, storage.KindJoin); err != nil {
 				t.Error(err)
 			}
 		})
