@@ -58,10 +58,11 @@ func TestHandoff_EstimatesRemainingTime(t *testing.T) {
 func TestHandoff_BoundsInFlightCount(t *testing.T) {
 	runTest(t, Options{MaxInFlight: 4}, func(t *testing.T, env *testEnv) {
 		gates := make(chan struct{})
+		value := strings.Repeat("v", maxBatchBytes) // so that each hint is a delivery of its own
 		for i := range 40 {
 			k, p := env.findKey(i, false)
 			env.blockUntil(p[0], gates)
-			env.storeHint(k, "v", 1, 2, p[0])
+			env.storeHint(k, value, 1, 2, p[0])
 		}
 		env.handoff.Kick()
 		synctest.Wait()
