@@ -172,7 +172,10 @@ BACKGROUND_LOOPS: dict[int, asyncio.AbstractEventLoop] = {}
 
 
 def run_in_background(start: Callable[[], Coroutine[Any, Any, R]]) -> Future[R]:
-    """Run a coroutine in the process's one background thread, where no event loop of the application can delay it."""
+    """Run a coroutine in the process's one background thread, where no event loop of the application can delay it.
+
+    Only henge.aio may use this, because under gevent the loop appears to be running in every greenlet.
+    """
     pid = os.getpid()
     if pid not in BACKGROUND_LOOPS:
         loop = asyncio.SelectorEventLoop()

@@ -3,12 +3,13 @@
 Times are in seconds.
 """
 
+import threading
 from contextlib import suppress
 from time import monotonic
 
 from ._client import Client, Node
 from ._connection import WaitLimit
-from ._drivers import run_in_background
+from ._drivers import run
 from ._errors import HengeError
 from ._exchange import Exchange, parse_record
 from ._signals import Signal
@@ -32,8 +33,10 @@ def start_check(client: Client, node: Node) -> None:
         node.check_due = monotonic() + 2 * CHECK_TIMEOUT + CHECK_INTERVAL
         closed = client._closed
 
+    # The blocking client must start no event loop. Under gevent all greenlets would see it, and Django then rejects
+    # every SQL query.
     with suppress(RuntimeError):  # the process cannot have another thread, so its calls probe the node
-        run_in_background(lambda: check(client, node, closed))
+        threading.Thread(target=lambda: run(check(client, node, closed)), name="henge", daemon=True).start()
 
 
 async def check(client: Client, node: Node, closed: Signal) -> None:

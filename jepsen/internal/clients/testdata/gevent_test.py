@@ -1,5 +1,6 @@
 """The blocking client under gevent. The environment has the URL, token and CA of a node that uses TLS."""
 
+import asyncio
 import faulthandler
 import os
 import socket
@@ -11,9 +12,10 @@ from urllib.parse import urlsplit
 
 import gevent  # type: ignore[import-untyped]
 from gevent import monkey
+from gevent.event import Event  # type: ignore[import-untyped]
 from gevent.server import StreamServer  # type: ignore[import-untyped]
 
-from henge import Bucket, Client, HengeError
+from henge import Bucket, Client, HengeError, _health
 from henge._requests import Requests
 
 monkey.patch_all()  # after the import of henge, as with "gunicorn --preload"
@@ -61,6 +63,26 @@ class GeventTest(unittest.TestCase):
         self.addCleanup(proxy.stop)
         with self.assertRaisesRegex(HengeError, "code timeout"):
             open_bucket(f"https://{node.hostname}:{proxy.server_port}", timeout=4).put(self.id(), bytes(8 << 20))
+
+    def test_health_check_starts_no_event_loop(self) -> None:
+        """Django rejects SQL queries while a loop is running, and all greenlets share one thread."""
+        checked = Event()
+        check = _health.check
+
+        async def record_check(*args: Any) -> None:
+            await check(*args)
+            checked.set()
+
+        self.enterContext(patch.object(_health, "check", record_check))
+        host = urlsplit(URL).hostname
+        stopped = self.enterContext(socket.socket())
+        stopped.bind((host, 0))  # refuses connections, because it does not listen
+        urls = [f"https://{host}:{stopped.getsockname()[1]}", URL]
+        stock = Bucket(Client(urls, token=os.environ["HENGE_TOKEN"], ca=os.environ["HENGE_CA"]), "stock")
+
+        while not checked.wait(0.01):
+            self.assertEqual(stock.get(self.id()), 0)
+        self.assertRaises(RuntimeError, asyncio.get_running_loop)
 
     def test_interrupted_leader_does_not_fail_its_group(self) -> None:
         # A pause of this process must not split the group.
