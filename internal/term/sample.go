@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,7 +18,8 @@ type Sample struct {
 	Values    int        `json:"values"`
 	Omissions []Omission `json:"omissions,omitempty"` // the most frequent comes first
 	// Sparse describes one of the values that lack the first field. They are not among Omissions, because a sparse index
-	// leaves them out on purpose.
+	// leaves them out on purpose. A value that has the field in another case is an omission, and one whose array is empty is
+	// neither.
 	Sparse Omission `json:"sparse,omitzero"`
 	// MissingType is the type that the last field appears to need, if it has none.
 	MissingType string `json:"missing_type,omitempty"`
@@ -72,7 +74,8 @@ func (ix *Index) Examine(values iter.Seq2[string, []byte]) (s Sample) {
 // maxElementsPerValue bounds the array elements from which Examine infers a type, as an average over the values.
 const maxElementsPerValue = 8
 
-// explainOmission says why the index leaves out a value or one of its elements. The result is zero if it does not.
+// explainOmission says why the index leaves out a value or one of its elements. The result is zero if it does not, or if
+// the first field selects the elements of an empty array, which shows that the path is right.
 func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse bool) {
 	if !json.Valid(value) {
 		return Omission{1, "the value is not JSON", fmt.Sprintf("key %q", key)}, false
@@ -92,6 +95,15 @@ func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse
 		if found != nil && isScalar(found) {
 			example += fmt.Sprintf(", which has %.64q", unquote(found))
 		}
+
+		// Go's decoder ignores case, so a program reads such a value as if it had the field.
+		if spelling := findSpelling(value, f.path); found == nil && spelling != nil {
+			cause := fmt.Sprintf("field %q is missing, while %q is present (paths are case-sensitive)", f.name, strings.Join(spelling, "/"))
+			return Omission{1, cause, example}, false
+		}
+		if i == 0 && found == nil && f.hasEmptyArray(value) {
+			return Omission{}, false
+		}
 		return Omission{1, fmt.Sprintf("field %q %s", f.name, f.describeOmitted(found)), example}, i == 0 && isBlank(found)
 	}
 	return Omission{}, false
@@ -110,6 +122,47 @@ func (f *field) findOmitted(value []byte) (omitted []byte, isOmitted bool) {
 		return isBlank(found)
 	})
 	return omitted, !hasComponent || !isBlank(omitted)
+}
+
+// findSpelling returns a path that differs from the given one at most in case, and at which value is not blank. It returns
+// nil if there is none.
+func findSpelling(value []byte, path []string) (spelling []string) {
+	switch {
+	case isBlank(value):
+		return nil
+	case len(path) == 0:
+		return []string{}
+	}
+
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(value, &fields) // anything but an object has no names
+
+	for _, name := range append(slices.Sorted(maps.Keys(fields)), wildcard) {
+		if spelling != nil || !strings.EqualFold(name, path[0]) {
+			continue
+		}
+		visitPath(value, []string{name}, func(child []byte) bool {
+			if rest := findSpelling(child, path[1:]); rest != nil {
+				spelling = append([]string{name}, rest...)
+			}
+			return spelling == nil
+		})
+	}
+	return spelling
+}
+
+// hasEmptyArray reports whether a wildcard of the field applies to an empty array or object, or to null, which is how Go
+// writes a nil slice.
+func (f *field) hasEmptyArray(value []byte) bool {
+	hasContent := func(found []byte) bool {
+		return isScalar(found) || !visitPath(found, []string{wildcard}, func([]byte) bool { return false })
+	}
+	for i, name := range f.path {
+		if name == wildcard && !visitPath(value, f.path[:i], hasContent) {
+			return true
+		}
+	}
+	return false
 }
 
 // isBlank reports whether a field is missing, null, or the empty string, which stands for null in CSV.

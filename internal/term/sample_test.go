@@ -2,6 +2,7 @@ package term
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 )
@@ -26,6 +27,13 @@ func TestExamine(t *testing.T) {
 		"one element":         {"n/*:number", `{"n":[1,null]}|{"n":[1,"x",2]}`, 1, `key "1", which has "x"`, ""},
 		"most frequent first": {"n:number", `{"n":"x"}|text|{"n":1,`, 3, "not JSON", ""},
 
+		"other case":           {"status", `{"status":"a"}|{"Status":"a"}|{"Status":"b"}|{}`, 2, `"status" is missing, while "Status" is present`, ""},
+		"case of each segment": {"a/city", `{"a":{"city":"x"}}|{"A":{"City":"x"}}|{"A":{"zip":1}}`, 1, `while "A/City"`, ""},
+		"case in an element":   {"@partition l/*/sku", `{"l":[{"n":1},{"SKU":"x"}]}`, 1, `while "l/*/SKU"`, ""},
+		"case in a map":        {"l/*/sku", `{"L":{"secret":{"sku":"x"}}}`, 1, `while "L/*/sku"`, ""},
+		"case of later field":  {"s at:time", `{"s":"a","At":"2026-03-01"}`, 1, `while "At"`, ""},
+
+		"sparse in another case":  {"due:time", `{"Due":null}|{"Due":""}`, 0, "", ""},
 		"sparse":                  {"due:time s", `{}|null|{"due":null}|{"due":""}|{"due":"2026-03-01","s":""}`, 0, "", ""},
 		"sparse array":            {"tags/*", `{"tags":[]}|{"tags":["a"]}`, 0, "", ""},
 		"sparse within partition": {"@partition total:number", `{"name":"Ann"}|{"total":1}`, 0, "", ""},
@@ -50,6 +58,19 @@ func TestExamine(t *testing.T) {
 		}
 		if s.Omitted() != c.omitted || !strings.Contains(cause, c.cause) || s.MissingType != c.missingType {
 			t.Errorf("%s: %+v", name, s)
+		}
+	}
+}
+
+// An empty array does not explain an empty index, because the path is right. A missing or mismatched one does.
+func TestExamine_EmptyArray(t *testing.T) {
+	for value, isSuspect := range map[string]bool{
+		`{"out":[]}`: false, `{"out":[ ]}`: false, `{"out":null}`: false, `{"out":{}}`: false,
+		`{"outgoing":[]}`: true, `{"out":[{"from":"a"}]}`: true, `{"out":5}`: true,
+	} {
+		s := indexOf("out/*/to").Examine(maps.All(map[string][]byte{"k": []byte(value)}))
+		if (s.Sparse.Cause != "") != isSuspect || s.Omitted() != 0 {
+			t.Errorf("%s: %+v", value, s)
 		}
 	}
 }
