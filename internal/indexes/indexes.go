@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"regexp"
 	"slices"
 	"time"
 	"unicode"
@@ -94,12 +95,23 @@ func boundType(bound any, text string) string {
 	if raw, err := json.Marshal(bound); err == nil && (raw[0] == '-' || unicode.IsDigit(rune(raw[0]))) {
 		return TypeNumber
 	}
+
+	// A type that only writes itself as a string, such as a decimal, has the order of what that string contains. Bytes do
+	// not, because an ID in hexadecimal can consist of digits.
+	kind := reflect.Indirect(reflect.ValueOf(bound)).Kind()
 	_, layout, isTime := isotime.Parse(text)
-	if isTime && !layout.IsDate() && reflect.Indirect(reflect.ValueOf(bound)).Kind() != reflect.String {
+	switch {
+	case kind == reflect.String:
+	case isTime && !layout.IsDate():
 		return TypeTime
+	case kind != reflect.Array && kind != reflect.Slice && decimalPattern.MatchString(text):
+		return TypeNumber
 	}
 	return ""
 }
+
+// decimalPattern matches a number without an exponent. The lengths keep it within what a node accepts as a number.
+var decimalPattern = regexp.MustCompile(`^-?[0-9]{1,120}(\.[0-9]{1,120})?$`)
 
 // formatValue returns the text that an index would find in the JSON of value.
 func formatValue(value any) (text string, ok bool) {
