@@ -3,7 +3,6 @@ package kv
 import (
 	"cmp"
 	"context"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
@@ -27,11 +27,13 @@ type IndexEnsurer interface {
 // checks the fields against the JSON of T, and returns [request.ErrBadParam] for one that would give wrong results:
 //
 //   - A path that T does not have, such as a Go name instead of its tag, or one that ends at an object or an array.
-//   - A number without ":number", or a time without ":time". Write ":string" if you want the order of text.
+//   - A number without ":number", or a time without ":time". If you want the order of text, ":string" passes this
+//     check, but the index can still warn that its last field has no type.
 //   - A number or a boolean with omitempty or omitzero, because no query would find 0 or false. Use a pointer if the
 //     index should omit some records.
 //
-// It accepts any key of a map, and anything in an interface or in a type with its own marshaller.
+// It accepts any key of a map, and anything in an interface or in a type with its own marshaller. Do not give such a
+// type omitempty or omitzero if a query must find its zero value, such as the first constant of an enumeration.
 func EnsureIndex[T any](ctx context.Context, store IndexEnsurer, bucket, name string, fields ...string) error {
 	record := jsonField{typ: reflect.TypeFor[T]()}
 	for _, field := range fields {
@@ -50,6 +52,8 @@ func EnsureIndex[T any](ctx context.Context, store IndexEnsurer, bucket, name st
 type jsonField struct {
 	typ       reflect.Type
 	omitsZero bool
+	// isBehindPointer is set for a field of a struct that is embedded as a pointer.
+	isBehindPointer bool
 	// rank orders the fields of a struct that have the same name. The lowest wins, and a tie hides them all.
 	rank int
 }
@@ -77,10 +81,14 @@ func (f jsonField) checkPath(path []string, kind string) error {
 		return jsonField{typ: t.Elem()}.checkPath(path[1:], kind)
 	}
 
-	// A wildcard needs only one field of the struct that suits it.
 	fields := jsonFields(t)
-	names := slices.Sorted(maps.Keys(fields))
 	wanted := strings.NewReplacer("~1", "/", "~0", "~").Replace(path[0])
+	if fields[wanted].typ == nil && fields[embeddedMap].typ != nil {
+		return nil
+	}
+
+	// A wildcard needs only one field of the struct that suits it.
+	names := slices.Sorted(maps.Keys(fields))
 	err := fmt.Errorf("the JSON has no field %q; want one of %q", wanted, names)
 	for _, name := range names {
 		if err != nil && (wanted == name || wanted == "*") {
@@ -91,6 +99,9 @@ func (f jsonField) checkPath(path []string, kind string) error {
 	}
 	return err
 }
+
+// textOrderRemedy mentions the warning, because an index does not record that ":string" was intended.
+const textOrderRemedy = ", or :string to accept the order of text and the index's warning about it"
 
 func (f jsonField) checkScalar(kind string) error {
 	t := indirect(f.typ)
@@ -103,9 +114,9 @@ func (f jsonField) checkScalar(kind string) error {
 		return fmt.Errorf("no query would find the value %#v; remove omitempty or omitzero, or use a pointer", zero)
 	case kind == "string":
 	case (isNumber || t == reflect.TypeFor[json.Number]()) && kind != "number":
-		return errors.New("it is a number; give it the type :number, or :string for the order of text")
+		return errors.New("it is a number; give it the type :number" + textOrderRemedy)
 	case t == reflect.TypeFor[time.Time]() && kind != "time":
-		return errors.New("it is a time; give it the type :time, or :string for the order of text")
+		return errors.New("it is a time; give it the type :time" + textOrderRemedy)
 	case isBool && kind != "":
 		return fmt.Errorf("it is a boolean; remove :%s", kind)
 	}
@@ -127,22 +138,39 @@ func jsonFields(t reflect.Type) map[string]jsonField {
 	return fields
 }
 
-// collectFields adds the fields of t, which is embedded in parents, and those of the structs that it embeds.
+// embeddedMap is the name under which jsonFields returns a map with the tag option "embed", whose keys become fields of
+// its struct. No other field can have this name.
+const embeddedMap = ""
+
+// hasEmbedOption reports whether encoding/json knows the tag option "embed", as it does since Go 1.27.
+var hasEmbedOption = sync.OnceValue(func() bool {
+	data, err := json.Marshal(struct {
+		Field struct{} `json:",embed"` //nolint:staticcheck // unknown to Go 1.26
+	}{})
+	return err == nil && string(data) == "{}"
+})
+
+// collectFields adds the fields of t, and those of the structs that it embeds. t is a struct or a pointer to one, and is
+// embedded in parents.
 func collectFields(candidates map[string][]jsonField, t reflect.Type, parents []reflect.Type) {
 	if slices.Contains(parents, t) {
 		return
 	}
 
-	for field := range t.Fields() {
+	lineage := append(slices.Clip(parents), t)
+	isBehindPointer := slices.ContainsFunc(lineage, func(t reflect.Type) bool { return t.Kind() == reflect.Pointer })
+	for field := range indirect(t).Fields() {
 		tag := field.Tag.Get("json")
 		parts := strings.Split(tag, ",")
 		name, options := parts[0], parts[1:]
-		embedsStruct := field.Anonymous && indirect(field.Type).Kind() == reflect.Struct
+		kind := indirect(field.Type).Kind()
+		hasEmbedTag := name == "" && slices.Contains(options, "embed") && hasEmbedOption()
+		embedsStruct := kind == reflect.Struct && (field.Anonymous || hasEmbedTag && field.IsExported())
 		if tag == "-" || !field.IsExported() && !embedsStruct {
 			continue
 		}
 		if embedsStruct && name == "" {
-			collectFields(candidates, indirect(field.Type), append(parents, t))
+			collectFields(candidates, field.Type, lineage)
 			continue
 		}
 
@@ -153,7 +181,10 @@ func collectFields(candidates map[string][]jsonField, t reflect.Type, parents []
 		}
 		omitsZero := slices.Contains(options, "omitzero") || slices.Contains(options, "omitempty") && field.Type.Kind() != reflect.Struct
 		name = cmp.Or(name, field.Name)
-		candidates[name] = append(candidates[name], jsonField{typ: field.Type, omitsZero: omitsZero, rank: rank})
+		if hasEmbedTag && (kind == reflect.Map || field.Type == reflect.TypeFor[json.RawMessage]()) {
+			name = embeddedMap
+		}
+		candidates[name] = append(candidates[name], jsonField{typ: field.Type, omitsZero: omitsZero, isBehindPointer: isBehindPointer, rank: rank})
 	}
 }
 
@@ -161,10 +192,6 @@ func collectFields(candidates map[string][]jsonField, t reflect.Type, parents []
 func isBase64(slice reflect.Type) bool {
 	elem := slice.Elem()
 	return elem.Kind() == reflect.Uint8 && !hasMarshaller(elem)
-}
-
-func hasMarshaller(t reflect.Type) bool {
-	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
 }
 
 // implements reports whether t or a pointer to it implements I.

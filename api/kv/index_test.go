@@ -95,3 +95,29 @@ func TestEnsureIndex_ExistingUntypedIndex(t *testing.T) {
 		wantError(t, kv.EnsureIndex[indexedPost](t.Context(), store, "posts", "ix", "likes:number"), henge.ErrIndexExists)
 	}
 }
+
+// EnsureIndex accepts the paths that this release of Go writes for the tag option "embed", which Go 1.26 ignores.
+func TestEnsureIndex_EmbedOption(t *testing.T) {
+	type address struct{ City string }
+	type customer struct {
+		Age     int
+		Address address           `json:",embed"` //nolint:staticcheck // unknown to Go 1.26
+		Labels  map[string]string `json:",embed"` //nolint:staticcheck // likewise
+	}
+	type shop struct {
+		Address *address `json:",embed"` //nolint:staticcheck // likewise
+	}
+	isEmbedded := string(must.Get(json.Marshal(shop{&address{}}))(t)) == `{"City":""}`
+	check := func(field string, err error, isValid bool) {
+		if (err == nil) != isValid {
+			t.Errorf("%s: got %v, although the option is known: %t", field, err, isEmbedded)
+		}
+	}
+
+	for field, isValid := range map[string]bool{"City": isEmbedded, "Address/City": !isEmbedded} {
+		check(field, kv.EnsureIndex[shop](t.Context(), new(indexCounter), "b", "ix", field), isValid)
+	}
+	for field, isValid := range map[string]bool{"City": isEmbedded, "colour": isEmbedded, "Age": false, "Age:number": true} {
+		check(field, kv.EnsureIndex[customer](t.Context(), new(indexCounter), "b", "ix", field), isValid)
+	}
+}

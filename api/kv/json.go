@@ -21,6 +21,11 @@ import (
 //	})
 //
 // If a sibling cannot be decoded or merged, methods return an error and change nothing.
+//
+// A value is encoded as by json.Marshal(value), which skips the marshallers of T and its fields that have a pointer
+// receiver. The exception is a struct that would then be stored as {} and also has an unmarshaller, such as big.Int. If
+// T has both kinds, writes fail with ErrBadValue and name the field to declare as a pointer. In the values of a map and
+// in an interface, Go cannot call such a marshaller, so use map[string]*big.Int, or the numbers are stored as {}.
 type JSON[T any] struct {
 	Bucket Bucket
 	// Merge reduces siblings, which were written concurrently (for example on both sides of a network partition), to
@@ -33,8 +38,16 @@ type JSON[T any] struct {
 	// compare-and-swap.
 	//
 	// A field of T that contains unknown fields, such as a list of structs, can be left alone or set to nil. Any other
-	// change to it fails with ErrBadValue, and siblings whose unknown fields differ fail with ErrSiblings. A field with an
-	// UnmarshalJSON method must preserve its own content, and T itself must not be a struct with that method.
+	// change to it fails with ErrBadValue, and siblings whose unknown fields differ fail with ErrSiblings. A field that you
+	// have removed from T is unknown too, so follow "Remove or rename a field" in docs/data-modelling.md.
+	//
+	// A field with an UnmarshalJSON or UnmarshalJSONFrom method must preserve its own content. T itself must not be a
+	// struct with UnmarshalJSON, or every update of an existing key fails with ErrBadParam. If T has UnmarshalJSONFrom,
+	// that method must decode with json.UnmarshalDecode, because json.Unmarshal hides the unknown fields, which are then
+	// dropped without an error.
+	//
+	// KeepUnknown also keeps the digits of numbers that T decodes into a float64, such as a 64-bit ID in a map[string]any,
+	// unless the update changes the number or a list that contains it.
 	KeepUnknown bool
 }
 
@@ -125,10 +138,10 @@ func (j JSON[T]) PutWith(ctx context.Context, key string, value T, o request.Wri
 }
 
 // encodeJSON returns the body of a put, and sets its content type unless o has one.
-func encodeJSON(key string, value any, o *request.WriteOptions) ([]byte, error) {
-	data, err := json.Marshal(value)
+func encodeJSON[T any](key string, value T, o *request.WriteOptions) ([]byte, error) {
+	data, err := encodeValue(value)
 	if err != nil {
-		return nil, fmt.Errorf("put %q: %w: %w", key, request.ErrBadValue, err)
+		return nil, fmt.Errorf("put %q: %w", key, err)
 	}
 	o.ContentType = cmp.Or(o.ContentType, contentType)
 	return data, nil
@@ -150,11 +163,11 @@ func (j JSON[T]) Delete(ctx context.Context, key string) (request.Receipt, error
 // Deprecated: Use [JSON.PutWith] to overwrite a key or to pass a causal context, [JSON.Create] to create it, and
 // [JSON.Update] to change it.
 func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Context) (request.Receipt, error) {
-	data, err := json.Marshal(value)
+	o := request.WriteOptions{Context: read}
+	data, err := encodeJSON(key, value, &o)
 	if err != nil {
-		return request.Receipt{}, fmt.Errorf("put %q: %w", key, err)
+		return request.Receipt{}, err
 	}
-	o := request.WriteOptions{Context: read, ContentType: contentType}
 	if read == "" {
 		o.IfNoneMatch = "*"
 	}
@@ -173,9 +186,13 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. It can run again
 // after any result, so it must assign its captured variables in every run.
 //
-// If Update fails and [request.OutcomeOf] returns Unknown, the change may be stored, even after a later read has missed
-// it. Calling Update again can therefore apply it twice, unless the value records the request's ID; see "Retry an
-// update" in docs/recipes.md.
+// If change returns any other error, nothing is stored, and Update returns an error that matches it with errors.Is. Test
+// for such errors first, because [request.OutcomeOf] returns Unknown for an error that it does not know. It can do so too
+// for a value that cannot be decoded or merged.
+//
+// After any other failure with the outcome Unknown, the change may be stored, even after a later read has missed it.
+// Calling Update again can therefore apply it twice, unless the value records the request's ID; see "Retry an update" in
+// docs/recipes.md.
 //
 // Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows. They share their reads and
 // writes as [request.UpdateWith] describes.
@@ -206,9 +223,9 @@ func (j JSON[T]) UpdateWith(ctx context.Context, key string, o UpdateOptions, ch
 		if !exists {
 			ttl = cmp.Or(o.InitialTTL, o.TTL)
 		}
-		data, err := json.Marshal(value)
+		data, err := encodeValue(value)
 		if err == nil && j.KeepUnknown {
-			data, err = keepUnknownOfSiblings[T](siblings, data)
+			data, err = keepStored[T](siblings, data)
 		}
 		return request.Merged{Data: data, ContentType: contentType, TTL: ttl}, err
 	})

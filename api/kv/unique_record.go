@@ -99,15 +99,12 @@ func (u Unique[T]) decodeRecord(data []byte) (storedRecord[T], error) {
 // encodeRecord encodes the record that replaces old. It rejects one whose values would be different once it is read,
 // because JSON omits a field or replaces invalid UTF-8.
 func (u Unique[T]) encodeRecord(record T, old storedRecord[T]) (storedRecord[T], error) {
-	data, err := json.Marshal(record)
-	if err != nil {
-		return storedRecord[T]{}, fmt.Errorf("%w: %w", request.ErrBadValue, err)
+	data, err := encodeValue(record)
+	if err == nil && u.KeepUnknown && old.exists {
+		data, err = keepStored[T]([]request.Sibling{{Data: old.data}}, data)
 	}
-	if u.KeepUnknown && old.exists {
-		data, err = keepUnknown[T](old.data, data)
-		if err != nil {
-			return storedRecord[T]{}, err
-		}
+	if err != nil {
+		return storedRecord[T]{}, err
 	}
 
 	stored, err := u.decodeRecord(data)

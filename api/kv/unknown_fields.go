@@ -18,8 +18,13 @@ import (
 
 type jsonObject map[string]json.RawMessage
 
-// keepUnknownOfSiblings is keepUnknown for any number of siblings. JSON.Merge cannot see unknown fields, so they must agree.
-func keepUnknownOfSiblings[T any](siblings []request.Sibling, updated []byte) ([]byte, error) {
+// removedFieldRemedy ends the errors about unknown fields, which cannot tell a newer field from an obsolete one.
+const removedFieldRemedy = `if you have removed them from the type, drop them with one Update without KeepUnknown, as "Remove or rename a field" in docs/data-modelling.md describes`
+
+// keepStored implements JSON.KeepUnknown. It returns updated, which encodes a T, with what T cannot represent of the
+// siblings that it replaces.
+func keepStored[T any](siblings []request.Sibling, updated []byte) ([]byte, error) {
+	// JSON.Merge cannot see unknown fields, so they must agree.
 	result := updated
 	for i, sibling := range siblings {
 		data, err := keepUnknown[T](sibling.Data, updated)
@@ -27,9 +32,15 @@ func keepUnknownOfSiblings[T any](siblings []request.Sibling, updated []byte) ([
 			return nil, err
 		}
 		if i > 0 && !bytes.Equal(data, result) {
-			return nil, fmt.Errorf("%w, which differ in fields that %v does not have; merge them with a type that has those", ErrSiblings, reflect.TypeFor[T]())
+			return nil, fmt.Errorf("%w, which differ in fields that %v does not have; merge them with a type that has those, or, %s",
+				ErrSiblings, reflect.TypeFor[T](), removedFieldRemedy)
 		}
 		result = data
+	}
+
+	// Numbers need not agree, because JSON.Merge has chosen among them.
+	for _, sibling := range siblings {
+		result = keepDigits[T](sibling.Data, result)
 	}
 	return result, nil
 }
@@ -44,16 +55,14 @@ func keepUnknown[T any](stored, updated []byte) ([]byte, error) {
 		return updated, nil
 	}
 
-	// Encode the stored value as an update that changes nothing would, to find out which fields this one has changed.
-	var value T
-	decodeErr := json.Unmarshal(stored, &value)
-	unchanged, encodeErr := json.Marshal(value)
-	if err := cmp.Or(decodeErr, encodeErr); err != nil {
+	unchanged, err := reencode[T](stored)
+	if err != nil {
 		return nil, err
 	}
-	var fields, before, after jsonObject
-	if cmp.Or(json.Unmarshal(stored, &fields), json.Unmarshal(unchanged, &before), json.Unmarshal(updated, &after)) != nil {
-		return nil, fmt.Errorf("%w: the stored list has fields that %v would drop; update it with a type that has them", request.ErrBadValue, t)
+	fields, before, after, areObjects := decodeAll[jsonObject](stored, unchanged, updated)
+	if !areObjects {
+		return nil, fmt.Errorf("%w: the stored list has fields that %v would drop; update it with a type that has them, or, %s",
+			request.ErrBadValue, t, removedFieldRemedy)
 	}
 
 	kept := make(jsonObject)
@@ -75,7 +84,8 @@ func keepUnknown[T any](stored, updated []byte) ([]byte, error) {
 		if bytes.Equal(before[name], after[name]) {
 			kept[name] = content
 		} else if !isNull(after[name]) {
-			return nil, fmt.Errorf("%w: changing %q would drop fields within it that %v does not have; update it with a type that has them", request.ErrBadValue, name, t)
+			return nil, fmt.Errorf("%w: changing %q would drop fields within it that %v does not have; update it with a type that has them, or, %s",
+				request.ErrBadValue, name, t, removedFieldRemedy)
 		}
 	}
 
@@ -84,6 +94,21 @@ func keepUnknown[T any](stored, updated []byte) ([]byte, error) {
 	}
 	maps.Copy(after, kept)
 	return json.Marshal(after)
+}
+
+// reencode encodes a stored value as an update that changes nothing would, which shows what another update has changed.
+func reencode[T any](stored []byte) ([]byte, error) {
+	var value T
+	if err := json.Unmarshal(stored, &value); err != nil {
+		return nil, err
+	}
+	return encodeValue(value)
+}
+
+// decodeAll decodes the same part of a stored value, of the result of reencode, and of the updated value.
+func decodeAll[V any](storedJSON, beforeJSON, afterJSON []byte) (stored, before, after V, ok bool) {
+	ok = cmp.Or(json.Unmarshal(storedJSON, &stored), json.Unmarshal(beforeJSON, &before), json.Unmarshal(afterJSON, &after)) == nil
+	return stored, before, after, ok
 }
 
 // hasUnknownFields reports whether data, which must decode as a T, has a field at any depth that T lacks.

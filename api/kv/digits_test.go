@@ -1,0 +1,95 @@
+package kv_test
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/must"
+)
+
+// millis migrates times that were stored in nanoseconds.
+type millis int64
+
+func (m *millis) UnmarshalJSON(data []byte) error {
+	err := json.Unmarshal(data, (*int64)(m))
+	if *m > 1e15 {
+		*m /= 1e6
+	}
+	return err
+}
+
+type event struct {
+	N     int            `json:"n"`
+	Extra map[string]any `json:"extra,omitempty"`
+	IDs   []any          `json:"ids,omitempty"`
+	At    millis         `json:"at,omitempty"`
+}
+
+// KeepUnknown restores the digits of the numbers that an update leaves alone, and changes no other record's bytes.
+func TestKeepUnknown_Digits(t *testing.T) {
+	count := func(e *event) { e.N++ }
+	const order = `{"n":1,"extra":{"order":9007199254740993}}`
+	cases := []struct {
+		name, stored string
+		change       func(*event)
+		want         string
+	}{
+		{"other field", order, count, `{"extra":{"order":9007199254740993},"n":2}`},
+		{"other key", order, func(e *event) { e.Extra["a"] = 1 }, `{"extra":{"a":1,"order":9007199254740993},"n":1}`},
+		{"changed", order, func(e *event) { e.Extra["order"] = 7 }, `{"n":1,"extra":{"order":7}}`},
+		{"removed", order, func(e *event) { e.Extra = nil }, `{"n":1}`},
+		{"other case", `{"EXTRA": {"pi": 3.14159265358979323846}}`, count, `{"extra":{"pi":3.14159265358979323846},"n":1}`},
+		{"changed list", `{"ids":[18014398509481985,18014398509481986]}`, func(e *event) { e.IDs = e.IDs[1:] }, `{"n":0,"ids":[18014398509481984]}`},
+		{"migrated", `{"at":1797724800000000001}`, count, `{"n":1,"at":1797724800000}`},
+		{"nothing rounded", `{"extra":{"b":1.000000000000000000,"a":"12345678901234567890"},"ids":[ 9007199254740992, 1e2 ]}`, count,
+			`{"n":1,"extra":{"a":"12345678901234567890","b":1},"ids":[9007199254740992,100]}`},
+	}
+
+	withAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
+		ctx := t.Context()
+		b := accounts.Records
+		for _, c := range cases {
+			must.Get(kv.Put(ctx, b, c.name, []byte(c.stored), henge.WriteOptions{}))(t)
+			must.Get(kv.JSON[event]{Bucket: b, KeepUnknown: true}.Update(ctx, c.name, func(e event) (event, error) {
+				c.change(&e)
+				return e, nil
+			}))(t)
+			if got := must.Get(b.Get(ctx, c.name, henge.ReadOptions{}))(t).Latest(); string(got) != c.want {
+				t.Errorf("%s: stored %s, want %s", c.name, got, c.want)
+			}
+		}
+	})
+}
+
+// positive rejects the values that an earlier release could store.
+type positive int64
+
+func (p positive) MarshalJSON() ([]byte, error) {
+	if p <= 0 {
+		return nil, errors.New("not positive")
+	}
+	return json.Marshal(int64(p))
+}
+
+// Long numbers block no update: of a list, of a scalar, of siblings that differ in them, or of a value that is invalid.
+func TestKeepUnknown_DigitsInSiblingsAndTypes(t *testing.T) {
+	const long = "9007199254740993"
+	const rounded = float64(9007199254740992)
+	forEachBucket(t, func(t *testing.T, b kv.Bucket) {
+		for want, got := range map[string]string{
+			`{"a":` + long + `,"b":1}`: must.Get(replaceKeepingUnknown(t, b, "map", map[string]any{"a": rounded, "b": 1}, `{"a":`+long+`}`))(t),
+			`{"c":` + long + `}`:       must.Get(replaceKeepingUnknown(t, b, "siblings", map[string]any{"c": rounded}, `{"c":1}`, `{"c":`+long+`}`))(t),
+			`[` + long + `]`:           must.Get(replaceKeepingUnknown(t, b, "list", []any{rounded}, `[`+long+`]`))(t),
+			`[1,2]`:                    must.Get(replaceKeepingUnknown(t, b, "changed list", []any{1, 2}, `[`+long+`]`))(t),
+			`3`:                        must.Get(replaceKeepingUnknown(t, b, "scalar", 3.0, long))(t),
+			`4`:                        must.Get(replaceKeepingUnknown(t, b, "invalid", positive(4), "-"+long))(t),
+		} {
+			if got != want {
+				t.Errorf("stored %s, want %s", got, want)
+			}
+		}
+	})
+}
