@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -44,7 +46,9 @@ In csv and ndjson, the key is in the column "key", unless a field of every value
 contains it. In csv, text that a spreadsheet would evaluate as a formula, such as =1+1, is
 prefixed with an apostrophe, which import removes. The formats csv, ndjson and values cannot
 represent siblings: such keys are skipped and reported on standard error, and the exit code
-is %d. csv and ndjson first spool all keys to a temporary file.
+is %d. They also omit expiry times and metadata, and csv has no types; a warning reports
+what an import of the file would lose. csv and ndjson first spool all keys to a temporary
+file.
 
 A final line on standard error reports whether the export is complete. If it is not, the
 exit code is %d, and you can resume with --cursor.`, exit.Incomplete, exit.Incomplete),
@@ -130,6 +134,10 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 		l, err := f.scanKeys(cmd, bucket, true, flat.add)
 		err = errors.Join(err, flat.finish(to))
 		l.Keys -= flat.skipped
+		if len(flat.omitted) > 0 {
+			a.warn(fmt.Sprintf("an import of this output would change the records, because --format %s omits: %s; to edit them and import them again, use --format export",
+				f.format, strings.Join(slices.Sorted(maps.Keys(flat.omitted)), ", ")))
+		}
 		return flat, errors.Join(err, a.reportExport(cmd.Context(), &f.scanFlags, l))
 	}
 
@@ -173,10 +181,11 @@ type flatWriter struct {
 	to      *bufio.Writer
 	spool   *os.File // temporary file that holds the scanned keys until they are converted to CSV or NDJSON; nil for other formats
 	skipped int
+	omitted records.Omissions
 }
 
 func (a *app) newFlatWriter(format records.Format, to io.Writer) (*flatWriter, error) {
-	o := &flatWriter{a: a, format: format, to: bufio.NewWriterSize(to, 1<<20)}
+	o := &flatWriter{a: a, format: format, to: bufio.NewWriterSize(to, 1<<20), omitted: records.Omissions{}}
 	if format == records.Values {
 		return o, nil
 	}
@@ -196,18 +205,21 @@ func (o *flatWriter) add(e request.Entry) error {
 	case line.Siblings != nil && !line.CollapseSiblings():
 		o.skipKey(e.Key, fmt.Sprintf("has %d siblings: merge them first", len(line.Siblings)))
 		return nil
-	case o.format == records.Values:
-		value, err := line.Bytes()
-		if err != nil {
-			return err
-		}
-		_, err = o.to.Write(append(value, '\n'))
-		return err
-	case !utf8.ValidString(e.Key):
+	case o.format != records.Values && !utf8.ValidString(e.Key):
 		o.skipKey(e.Key, "is not valid UTF-8")
 		return nil
 	}
-	return records.Encode(o.to, line)
+
+	o.omitted.AddAttributes(line)
+	if o.format != records.Values {
+		return records.Encode(o.to, line)
+	}
+	value, err := line.Bytes()
+	if err != nil {
+		return err
+	}
+	_, err = o.to.Write(append(value, '\n'))
+	return err
 }
 
 func (o *flatWriter) skipKey(key, reason string) {
@@ -229,7 +241,7 @@ func (o *flatWriter) finish(to io.Writer) error {
 		_, err = o.spool.Seek(0, io.SeekStart)
 	}
 	if err == nil {
-		err = records.Convert(to, o.spool, o.format)
+		err = records.Convert(to, o.spool, o.format, o.omitted)
 	}
 	return errors.Join(err, o.spool.Close(), os.Remove(o.spool.Name()))
 }

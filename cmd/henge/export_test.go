@@ -107,6 +107,35 @@ func TestExport_FlatFormats(t *testing.T) {
 	wantContains(t, "invalid format", s.run(exit.Usage, "export", "--format", "xml").err, "want one of")
 }
 
+// A flat export has one warning if importing it would change the records, and otherwise none.
+func TestExport_WarnsOfOmissions(t *testing.T) {
+	s := startNode(t)
+	const table = `{"key":"a","json":{"sku":"a","name":"Tea"}}` + "\n"
+	for name, c := range map[string]struct{ line, omitted, formats string }{
+		"strings":    {`{"key":"b","json":{"sku":"b","name":""}}`, "", ""},
+		"key-column": {`{"key":"b","json":{"sku":"x","name":""}}`, "", ""},
+		"number":     {`{"key":"b","json":{"sku":"b","name":450}}`, "the types of fields", "csv"},
+		"null":       {`{"key":"b","json":{"sku":"b","name":null}}`, "the types of fields", "csv"},
+		"missing":    {`{"key":"b","json":{"sku":"b"}}`, "missing and empty", "csv"},
+		"text":       {`{"key":"b","value":"x"}`, "not JSON objects", "csv ndjson"},
+		"expiry":     {`{"key":"b","json":{"sku":"b","name":""},"expires_at":"2099-01-01T00:00:00Z"}`, "expiry times", "csv ndjson values"},
+		"metadata":   {`{"key":"b","json":{"sku":"b","name":""},"meta":{"by":"ann"}}`, "metadata", "csv ndjson values"},
+	} {
+		s.runStdin(exit.OK, table+c.line, "import", "--bucket", name, "--format", "export")
+		for _, format := range []string{"export", "csv", "ndjson", "values"} {
+			stderr := s.run(exit.OK, "export", "--bucket", name, "--format", format).err
+			want := 0
+			if strings.Contains(c.formats, format) {
+				want = 1
+				wantContains(t, name+" as "+format, stderr, c.omitted, "use --format export")
+			}
+			if got := strings.Count(stderr, "warning"); got != want {
+				t.Errorf("%s as %s: got %d warnings, want %d: %s", name, format, got, want, stderr)
+			}
+		}
+	}
+}
+
 func TestExport_CSVSkipsSiblings(t *testing.T) {
 	s, file := startNode(t), filepath.Join(t.TempDir(), "out.csv")
 	var v struct{ Context string }

@@ -18,10 +18,25 @@ import (
 // tabular.
 const maxColumns = 16384
 
+// Omissions is the set of the things that a flat format has dropped, and that an import of the file would not restore.
+// Each is a phrase for the user.
+type Omissions map[string]bool
+
+// AddAttributes adds the attributes of a line that no flat format has.
+func (o Omissions) AddAttributes(line Line) {
+	if !line.Expires.IsZero() || line.FieldExpiry != nil {
+		o["expiry times"] = true
+	}
+	if len(line.Meta) > 0 {
+		o["metadata"] = true
+	}
+}
+
 // Convert rewrites an export as CSV or NDJSON for other programs. It reads the export twice, because the header must
-// list every column and even the last record can add one. The export must not contain siblings.
-func Convert(w io.Writer, export io.ReadSeeker, format Format) error {
-	c := tableSchema{known: map[string]bool{}}
+// list every column and even the last record can add one. The export must not contain siblings. Convert adds to omitted
+// what the format drops of the values.
+func Convert(w io.Writer, export io.ReadSeeker, format Format, omitted Omissions) error {
+	c := tableSchema{known: map[string]bool{}, omitted: omitted}
 	if err := forEachRecord(export, c.addFields); err != nil {
 		return err
 	}
@@ -67,6 +82,7 @@ type tableSchema struct {
 	begun     bool
 	keyFields []string // fields whose value has equalled the key in every record so far
 	key       string   // name of the extra key column; empty if a field already holds the key
+	omitted   Omissions
 }
 
 // jsonMember is a field of an object or, without a name, an element of an array.
@@ -129,6 +145,9 @@ func splitJSON(raw []byte) ([]jsonMember, json.Delim) {
 func (c *tableSchema) addFields(r Record) error {
 	var keyFields []string
 	for _, m := range recordFields(r) {
+		if m.offset == 0 { // the field stands for the whole value
+			c.omitted["the form of values that are not JSON objects"] = true
+		}
 		if !c.known[m.name] {
 			c.known[m.name] = true
 			c.names = append(c.names, m.name)
@@ -184,10 +203,18 @@ func (c *tableSchema) writeCSVRecord(w io.Writer, r Record) error {
 	texts := map[string]string{c.key: r.Key}
 	for _, m := range recordFields(r) {
 		texts[m.name] = cellText(m.json)
+		if m.json[0] != '"' {
+			c.omitted["the types of fields that are not strings"] = true
+		}
 	}
+
 	cells := make([]string, len(c.names))
 	for i, name := range c.names {
-		cells[i] = texts[name]
+		var isPresent bool
+		cells[i], isPresent = texts[name]
+		if !isPresent {
+			c.omitted["the difference between missing and empty fields"] = true
+		}
 	}
 	return writeRow(w, cells)
 }

@@ -25,7 +25,7 @@ func convertExport(t *testing.T, format Format, keys ...[2]string) string {
 			t.Fatal(err)
 		}
 	}
-	if err := Convert(&out, bytes.NewReader(export.Bytes()), format); err != nil {
+	if err := Convert(&out, bytes.NewReader(export.Bytes()), format, Omissions{}); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()

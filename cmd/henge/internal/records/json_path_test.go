@@ -54,7 +54,7 @@ func TestJSON_KeyAndRecordPaths(t *testing.T) {
 		"CouchDB":                            {views, "_id", "rows.doc", []string{`1 a {"_id":"a","n":1}`, `1 b {"_id":"b"}`}},
 		"member names as keys":               {"{\n \"EUR\": {\"digits\": 2},\n \"JPY\": {\n  \"digits\": 0}\n}", "", ".", []string{`2 EUR {"digits": 2}`, `3 JPY {"digits":0}`}},
 		"nested member names as keys":        {`{"base":"USD","rates":{"EUR":0.9,"":1,"\ud800":2}}`, "", "rates", []string{`1 EUR 0.9`, "line 1: the member name used as the key is empty", "line 1: " + errLoneSurrogate.Error()}},
-		"no key and no path":                 {`{"EUR":{}}`, "", "", []string{"name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead; read a file of henge export with --format export"}},
+		"no key and no path":                 {`{"EUR":{}}`, "", "", []string{"read a file of henge export with --format export; for any other, name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead"}},
 		"array of non-objects":               {`{"Items":[1,null]}`, "k", "Items", []string{"line 1: not a JSON object"}},
 		"NaN":                                {`{"k":"a","n":NaN}`, "k", "", []string{"line 1: not valid JSON at byte 14: invalid character 'N' looking for beginning of value"}},
 		"several lists":                      {"[{\"id\":\"a\"},{\"id\":\"b\"}]\n[{\"id\":\"c\"}][]\n[\n{\"id\":\"d\"}\n]\n", "id", "", []string{`1 a {"id":"a"}`, `1 b {"id":"b"}`, `2 c {"id":"c"}`, `4 d {"id":"d"}`}},

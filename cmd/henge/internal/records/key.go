@@ -61,6 +61,9 @@ type keyDecoder struct {
 	opts      Options
 	digits    map[string]int // by key field, the digits before the decimal point of its first number
 	hasWarned map[keyWarning]bool
+	// isFormatChecked is set once a record has been compared with the export format. One suffices, because decoding all
+	// of them twice would slow down the import.
+	isFormatChecked bool
 }
 
 // keyWarning identifies a warning that is given only for the first line to which it applies.
@@ -79,6 +82,15 @@ func (d *keyDecoder) Next() (Record, error) {
 	}
 	if err != nil {
 		return Record{}, &BadRecord{Line: r.Line, Raw: r.Raw, Reason: err}
+	}
+
+	// Skip a large record, whose copies would raise the peak of memory.
+	if !d.isFormatChecked && len(r.Raw) <= pageSize {
+		d.isFormatChecked = true
+		if _, err := decodeLine(r.Raw); err == nil {
+			d.warnOnce(r.Line, "", "the record looks like a line of henge export, and is stored whole, with the value inside it; "+
+				"to store only the value, import the file with --format export instead of --key")
+		}
 	}
 
 	if strings.Contains(r.Key, "E+") && roundedNumber.MatchString(r.Key) {

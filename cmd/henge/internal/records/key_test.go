@@ -128,3 +128,19 @@ func TestCSV_AmbiguousDelimiter(t *testing.T) {
 		t.Run(name, c.run)
 	}
 }
+
+// A file of henge export that is imported with --key gets one warning, even after jq has reformatted it.
+func TestKey_WarnsOfExport(t *testing.T) {
+	byKey := Options{Key: "key"}
+	warning := []string{"warning: line 1: the record looks like a line of henge export"}
+	for name, c := range map[string]keyCase{
+		"text":         {`{"key":"a","value":"x"}` + "\n" + `{"key":"b","base64":"AP8="}`, byKey, "a b", warning},
+		"nested key":   {`{"key":"a","json":{"sku":"s"},"content_type":"application/json"}`, Options{Key: "json.sku"}, "s", warning},
+		"reformatted":  {"[{\n  \"json\": 1,\n  \"key\": \"a\"\n}]", byKey, "a", warning},
+		"other fields": {`{"key":"a","value":"x","note":""}`, byKey, "a", nil},
+		"no value":     {`{"key":"a"}`, byKey, "a", nil},
+		"table":        {"key,value\na,x", byKey, "a", nil},
+	} {
+		t.Run(name, c.run)
+	}
+}

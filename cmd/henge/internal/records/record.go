@@ -119,7 +119,7 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	case o.Records != "" && (o.Format == Export || o.Format == CSV):
 		return nil, fmt.Errorf("the records path %q applies only to JSON, but the format is %s", o.Records, o.Format)
 	case o.Format != Export && o.Key == "" && o.Records == "":
-		return nil, errors.New("name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead; read a file of henge export with --format export")
+		return nil, errors.New("read a file of henge export with --format export; for any other, name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead")
 	case len(o.Columns) > 0 && (o.Records != "" || o.Format != "" && o.Format != CSV):
 		return nil, errors.New("--columns applies only to CSV")
 	}
