@@ -89,6 +89,9 @@ const (
 )
 
 // OutcomeOf reports whether a write that returned err may have been stored.
+//
+// It returns [Unknown] for an error that it does not know, such as one from the function of an update, which stores
+// nothing. Test for your own errors with errors.Is first.
 func OutcomeOf(err error) Outcome { return request.OutcomeOf(err) }
 
 // IsAbsent reports whether the key's replicas have responded that it has no value. [ErrNotFound] alone does not show
