@@ -65,12 +65,7 @@ func objectDigest(o *causal.Object) string {
 	}
 
 	// In a linearizable bucket, each replica records its own vote in its copy.
-	if o.Register != nil {
-		register := *o.Register
-		register.Acceptor = 0
-		o = o.WithRegister(register)
-	}
-	hash := sha256.Sum256(o.Append(nil))
+	hash := sha256.Sum256(o.WithoutVote().Append(nil))
 	return hex.EncodeToString(hash[:8])
 }
 

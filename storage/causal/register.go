@@ -16,8 +16,8 @@ const (
 // ballot wins outright. The protocol is in package replication/internal/ballot. A RegisterState is immutable.
 type RegisterState struct {
 	Ballot Stamp // under which the object was proposed; unrelated to the timestamp of its value
-	// Acceptor is the ID of the node that accepted this copy. A copy that a node has received by repair names another
-	// node, and does not count as its vote. Acceptor is not part of the digest.
+	// Acceptor is the ID of the node that has accepted this copy, or 0. The copy counts as a vote only in the store of
+	// that node; see Object.WithoutVote. Acceptor is not part of the digest, so replicas agree whoever has voted.
 	Acceptor  uint64
 	Forgotten Stamp     // the latest start of any request that has been evicted from History
 	History   []Outcome // the recent requests, earliest start first
@@ -51,6 +51,21 @@ func (o *Object) WithRegister(r RegisterState) *Object {
 	next := *o
 	next.Register = &r
 	return &next
+}
+
+// WithoutVote returns o as a copy that no node has accepted. It returns o itself, which may be nil, if it is one already.
+//
+// A store must apply it to every object that it receives from elsewhere, even from one of its own hints, because the
+// object may name this node for a vote that it no longer has. Repair can read a vote before its fsync, and return it
+// after a power failure has undone it and the node has promised a higher ballot without reporting it.
+func (o *Object) WithoutVote() *Object {
+	if o.Ballot() == 0 || o.Register.Acceptor == 0 {
+		return o
+	}
+
+	register := *o.Register
+	register.Acceptor = 0
+	return o.WithRegister(register)
 }
 
 // Has reports whether op is in the history.

@@ -64,6 +64,14 @@
 // Repair keeps the highest ballot and ignores promises. That cannot break the induction, which holds for any proposal
 // that a replica returns. It could make a proposal look chosen, however, so a repaired copy is no vote ([VoteIn]).
 //
+// The invariant is that a node's stored copy names that node only if [Acceptor.Accept] has stored it there, and the node
+// has kept it ever since. Proof: a store writes objects in three places, and each removes the vote from a copy that comes
+// from elsewhere (causal.Object.WithoutVote). They are storage.Tx.Join, for replication, repair, hints and refused
+// proposals, storage.Store.Merge, for copied partitions, and storage.Repair.Rebuild, for corrupt ranges. A merge takes its
+// Paxos state from one of its arguments, and garbage collection keeps that of the stored copy, so neither creates a vote.
+// A vote that a power failure has undone therefore stays undone, and nobody has counted it, because votes count only
+// after their fsync. Without the invariant, it could return after a promise that had not reported it.
+//
 // A read needs no ballot if a majority's latest durable votes are for the same proposal. That one is chosen, and
 // nothing higher was chosen before the read began, or a member of the majority would have it. For the same reason, a
 // read may return any chosen proposal whose votes were all cast after the read began.
