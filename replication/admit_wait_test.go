@@ -5,11 +5,14 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/shed"
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -100,7 +103,28 @@ func TestAdmission_OnlyUntimedCallsOutlastTimeout(t *testing.T) {
 	}
 }
 
-// Writes that fail in an outage free their slots, but do not extend the wait of the others.
+// Writes that fail as in an outage do not extend the wait of the others.
+func TestAdmission_FailuresAreNoProgress(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		const outage = 2 * shed.OutageTimeout
+		n := c.nodes[0]
+		r := n.Gate.newWriteRequest(t.Context(), "default", 0, &request.WriteOptions{})
+		for i := range n.Gate.Admission().Limit {
+			slot := must.Get(n.Gate.admitRequest(t.Context(), n.Gate.clients, r, new(time.Duration)))(t)
+			time.AfterFunc(outage, slot.Release)
+			time.AfterFunc(time.Duration(i)*100*time.Millisecond, func() { n.Gate.recordLatency(slot, background.Write, time.Now(), request.ErrQuorum) })
+		}
+
+		began := time.Now()
+		_, err := n.Put(embedded.WithCall(t.Context()), "default", "k", nil, request.WriteOptions{})
+		if took := time.Since(began); !errors.Is(err, request.ErrOverload) || took != shed.OutageTimeout {
+			t.Errorf("the put returned %v after %v, want an overload after %v", err, took, shed.OutageTimeout)
+		}
+		time.Sleep(outage)
+	})
+}
+
+// In an outage, a bulk job fails within ten seconds and the timeout of its last calls.
 func TestAdmission_OutageFailsUntimedCalls(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
@@ -116,8 +140,36 @@ func TestAdmission_OutageFailsUntimedCalls(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if took := time.Since(began); took > request.DefaultTimeout+10*time.Millisecond {
+		if took := time.Since(began); took > shed.OutageTimeout+request.DefaultTimeout+10*time.Millisecond {
 			t.Errorf("the puts failed after %v", took)
+		}
+	})
+}
+
+// An fsync that outlasts the default timeout fails only the calls of a bulk job that are in flight.
+func TestAdmission_StallFailsOnlyCallsInFlight(t *testing.T) {
+	const calls, stall = 500, 1200 * time.Millisecond
+	inIdleClusterOf(t, 1, func(t *testing.T, _ *cluster, _ string, p []*testNode, disks []*delayedDisk) {
+		n, disk := p[0], disks[0]
+		must.Get(n.CreateBucket(t.Context(), linearizableBucket))(t)
+		time.Sleep(time.Second)
+		inFlight := int64(n.Gate.Admission().Limit)
+
+		disk.setDelay(stall)
+		time.AfterFunc(stall/2, func() { disk.setDelay(0) })
+		var failed atomic.Int64
+		var callers sync.WaitGroup
+		for i := range calls {
+			callers.Go(func() {
+				if _, err := n.Put(embedded.WithCall(t.Context()), "b", strconv.Itoa(i), nil, request.WriteOptions{}); err != nil {
+					failed.Add(1)
+				}
+			})
+		}
+		callers.Wait()
+
+		if failed.Load() != inFlight {
+			t.Errorf("%d of %d puts have failed, want the %d that were in flight", failed.Load(), calls, inFlight)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/shed"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -59,8 +60,8 @@ type Options struct {
 // DefaultMaxConns allows a few hundred concurrent requests to a three-node cluster. More would only queue on the nodes.
 const DefaultMaxConns = 128
 
-// DefaultTimeout allows for several one-second attempts and the backoff between them.
-const DefaultTimeout = 10 * time.Second
+// DefaultTimeout is ten seconds, which allows for several one-second attempts and the backoff between them.
+const DefaultTimeout = shed.OutageTimeout
 
 // EnsureDefaults replaces zero fields with their defaults.
 func (o *Options) EnsureDefaults() {

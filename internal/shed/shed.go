@@ -12,7 +12,7 @@
 //  4. A call that arrives at a growing queue is rejected if the calls before it already wait for longer than it can.
 //
 // An untimed call is a first attempt for which nobody has set a deadline or a timeout, as is usual in a bulk job. It is
-// never shed, and its default timeout restarts whenever its queue advances, which means that a call like it gets a
+// never shed, and waits until OutageTimeout after its queue has last advanced, which means that a call like it has got a
 // definite result. Untimed calls have a queue of their own, because no call with a deadline could wait behind them.
 //
 // The Python and JavaScript clients follow the same rules, which api/client/testdata/send_window.json defines by examples.
@@ -53,6 +53,10 @@ const (
 
 // Never is the maximum wait of a call that must not be shed.
 const Never = 365 * 24 * time.Hour
+
+// OutageTimeout is how long untimed calls wait in a queue that does not advance. The whole queue then fails, so it is far
+// longer than the stall of a cloud volume or of a migrating virtual machine.
+const OutageTimeout = 10 * time.Second
 
 // MaxUntimed bounds the untimed calls that wait in one client or node, each of which holds 11 to 18 KiB. Further ones wait
 // as if the default timeout had been set explicitly.

@@ -75,8 +75,9 @@ type Request struct {
 	// AlwaysQueue exempts the request from the limits on the length of the queue. It still waits no longer than its
 	// timeout. Unless it has a MaxWait, it can also be shed in a sustained overload.
 	AlwaysQueue bool
-	// IsUntimed means that Timeout and MaxWait are only defaults. They then restart at each Slot.RecordCompletion of a
-	// request with the same Bucket and IsWrite, and the request is not shed.
+	// IsUntimed means that Timeout and MaxWait are only defaults. The request is then not shed, its wait does not count
+	// against Timeout, and it waits for at least ten seconds after the last Slot.RecordCompletion of a request with the
+	// same Bucket and IsWrite.
 	IsUntimed bool
 	IsWrite   bool
 }
@@ -160,7 +161,7 @@ func (a *Admission) Admit(ctx context.Context, r Request) (*Slot, error) {
 		return nil, err
 	}
 	slot.Waited = a.clock.Now().Sub(w.since)
-	if !w.isWaitExempt {
+	if !w.queue.isUntimed {
 		slot.Charged = slot.Waited
 	}
 	return slot, nil

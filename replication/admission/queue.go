@@ -52,8 +52,6 @@ type waiter struct {
 	result  chan error    // buffered; nil admits the request, and an error rejects it
 	queue   *bucketQueue
 	entry   *list.Element // nil once it has left the queue
-
-	isWaitExempt bool // it is untimed, and its queue has advanced, so its timeout starts when it is admitted
 }
 
 func waiterAt(entry *list.Element) *waiter {
@@ -223,7 +221,6 @@ func (a *Admission) dispatchLocked() {
 			return
 		}
 
-		w.isWaitExempt = q.isUntimed && !q.advancedAt.Before(w.since)
 		if err := a.checkWaitLocked(w); err != nil {
 			a.returnSlotLocked(w.Request)
 			a.dequeueLocked(w, err)
@@ -236,7 +233,8 @@ func (a *Admission) dispatchLocked() {
 
 // checkWaitLocked returns ErrOverload if the oldest request of a queue must be rejected although a slot is free.
 func (a *Admission) checkWaitLocked(w *waiter) error {
-	if w.isWaitExempt {
+	// An untimed request's timeout begins with its slot. Otherwise the first timeout in a stall would reject the whole queue.
+	if w.queue.isUntimed {
 		return nil
 	}
 

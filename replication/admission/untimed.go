@@ -3,6 +3,8 @@ package admission
 import (
 	"fmt"
 	"time"
+
+	"github.com/hengedb/henge/internal/shed"
 )
 
 // This file limits the wait of untimed requests, which package shed defines.
@@ -22,7 +24,7 @@ func (s *Slot) RecordCompletion() {
 	}
 }
 
-// expireLocked rejects the untimed requests that have seen no progress for their maximum wait, and sets the timer for the
+// expireLocked rejects the untimed requests that have seen no progress for shed.OutageTimeout, and sets the timer for the
 // oldest of the others. With a timer each, a long queue would wake all its requests once per timeout.
 func (a *Admission) expireLocked(q *bucketQueue) {
 	q.stopTimer()
@@ -30,7 +32,7 @@ func (a *Admission) expireLocked(q *bucketQueue) {
 	for q.waiters.Len() > 0 {
 		w := waiterAt(q.waiters.Front())
 		stalled := min(now.Sub(w.since), now.Sub(q.advancedAt))
-		if left := a.maxWaitFor(w.Request) - stalled; left > 0 {
+		if left := max(a.maxWaitFor(w.Request), shed.OutageTimeout) - stalled; left > 0 {
 			q.timer = a.clock.AfterFunc(left, func() {
 				a.mu.Lock()
 				defer a.mu.Unlock()

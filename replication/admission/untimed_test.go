@@ -12,7 +12,7 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// Untimed writes are rejected one timeout after the last completion of a write to their bucket.
+// Untimed writes are rejected ten seconds after the last completion of a write to their bucket.
 func TestAdmit_UntimedWaitsWhileQueueAdvances(t *testing.T) {
 	const step, steps = 300 * time.Millisecond, 100
 	write := Request{Bucket: "b", IsWrite: true, Timeout: time.Second, AlwaysQueue: true, IsUntimed: true}
@@ -21,9 +21,9 @@ func TestAdmit_UntimedWaitsWhileQueueAdvances(t *testing.T) {
 		waiting   int64 // in other queues
 		want      time.Duration
 	}{
-		"writes complete":          {completed: write, want: steps*step + time.Second},
-		"only reads complete":      {completed: Request{Bucket: "b"}, want: time.Second},
-		"another bucket completes": {completed: Request{Bucket: "other", IsWrite: true}, want: time.Second},
+		"writes complete":          {completed: write, want: steps*step + 10*time.Second},
+		"only reads complete":      {completed: Request{Bucket: "b"}, want: 10 * time.Second},
+		"another bucket completes": {completed: Request{Bucket: "other", IsWrite: true}, want: 10 * time.Second},
 		"too many wait":            {completed: write, waiting: shed.MaxUntimed, want: time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -52,4 +52,20 @@ func TestAdmit_UntimedWaitsWhileQueueAdvances(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A request that fails in a stall passes its slot to an untimed one, which then has its whole timeout.
+func TestAdmit_UntimedGetsSlotOfFailedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		write := Request{Bucket: "b", IsWrite: true, Timeout: time.Second, AlwaysQueue: true, IsUntimed: true}
+		a := New(Options{Clock: clock.System{}, Most: 1})
+		failed := must.Get(a.Admit(t.Context(), write))(t)
+		time.AfterFunc(write.Timeout, failed.Release)
+
+		slot := must.Get(a.Admit(t.Context(), write))(t)
+		defer slot.Release()
+		if slot.Waited != write.Timeout || slot.Charged != 0 {
+			t.Errorf("%v of a wait of %v count against the timeout, want none of %v", slot.Charged, slot.Waited, write.Timeout)
+		}
+	})
 }
