@@ -181,7 +181,7 @@ func (cl *call) resend() error {
 
 	t := &cl.attempts[len(cl.attempts)-1]
 	cl.expiries++
-	cl.op.minLifetime = max(cl.op.minLifetime, lifetimeGrowth*t.lifetime, 2*(cl.c.now()-t.began))
+	cl.op.minLifetime = max(cl.op.minLifetime, 2*(cl.c.now()-t.began))
 
 	// After a stall of all nodes, return to the first choice, to which a hedge's node would only forward the write.
 	n := t.node

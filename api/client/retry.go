@@ -343,9 +343,15 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 
-	// An attempt that has expired after its hedge was sent shows only that its node has resumed.
+	// Every expiry extends the later attempts, because on a slow link each is reported only after its hedge was sent.
+	hasExpired := errors.Is(p, request.ErrAttemptExpired)
+	if hasExpired {
+		cl.op.minLifetime = max(cl.op.minLifetime, lifetimeGrowth*t.lifetime)
+	}
+
+	// An attempt that has expired after its hedge was sent is no failure of its node, which may have just resumed.
 	switch {
-	case errors.Is(p, request.ErrAttemptExpired) && a.index < len(cl.attempts)-1:
+	case hasExpired && a.index < len(cl.attempts)-1:
 		cl.superseded++
 	case !cl.isCongested(p) && !cl.canResend(a):
 		cl.recordRejection(p)
