@@ -27,10 +27,7 @@ type seedCheck struct {
 // stopIfCloned stops this node, and returns true, if another live process has the same node ID. If both have already
 // joined, the one that started later stops.
 func (n *Node) stopIfCloned(peers []ring.Peer) bool {
-	self := n.entry.self.RPC
-	if i := slices.IndexFunc(peers, func(p ring.Peer) bool { return p.ID == n.opts.Store.NodeID() && p.Nonce == n.opts.Nonce }); i >= 0 {
-		self = peers[i].RPC // the RPC address under which gossip lists this process
-	}
+	self := n.advertisedRPC(peers)
 	for _, p := range peers {
 		if p.ID != n.opts.Store.NodeID() || p.Nonce == n.opts.Nonce || p.RPC == self {
 			continue // not a clone of this node: the gossip entry is another node's, our own, or left from an earlier run at our address
@@ -38,17 +35,47 @@ func (n *Node) stopIfCloned(peers []ring.Peer) bool {
 		if n.joined.Err() != nil && n.opts.Nonce < p.Nonce {
 			continue
 		}
-		ctx, cancel := clock.WithTimeout(n.opts.Ctx, n.opts.Clock, time.Second)
-		// Gossip lists another process with our node ID. Confirm by a handshake that it is a clone, because its address
-		// may have been reused or may route back to us.
-		remote, err := n.RPC.Probe(ctx, p.RPC)
-		cancel()
-		if remote.Node == p.ID && remote.Nonce != n.opts.Nonce && (err == nil || errors.Is(err, rpc.ErrRefused)) {
-			n.opts.Stop(fmt.Errorf("%w (id %s, the other one listens on %s)", ErrClonedNode, p.ID, p.RPC))
+		if n.stopIfCloneAt(p.RPC) {
 			return true
 		}
 	}
 	return false
+}
+
+// stopIfOriginalRuns stops a starting member if another process with its node ID runs at the address in the stored
+// cluster state. Gossip would reveal that too, but only after this node has reached the other members and written to them.
+// The only member of a cluster has nobody to write to, so its copy may run.
+func (n *Node) stopIfOriginalRuns(state *ring.State) {
+	stored, isMember := state.Member(n.opts.Store.NodeID())
+	if isMember && len(state.Members) > 1 && stored.RPC != n.advertisedRPC(n.parts.Members.Peers()) {
+		n.stopIfCloneAt(stored.RPC)
+	}
+}
+
+// advertisedRPC returns the RPC address under which gossip lists this process.
+func (n *Node) advertisedRPC(peers []ring.Peer) string {
+	if i := slices.IndexFunc(peers, func(p ring.Peer) bool { return p.ID == n.opts.Store.NodeID() && p.Nonce == n.opts.Nonce }); i >= 0 {
+		return peers[i].RPC
+	}
+	return n.entry.self.RPC
+}
+
+// cloneProbeTimeout allows for a handshake with another region. It delays the start of a member that has moved, if its
+// old address does not respond.
+const cloneProbeTimeout = time.Second
+
+// stopIfCloneAt stops this node, and returns true, if another process with its node ID listens at addr. Only a handshake
+// shows that, because the address may have been reused or may route back to us.
+func (n *Node) stopIfCloneAt(addr string) bool {
+	ctx, cancel := clock.WithTimeout(n.opts.Ctx, n.opts.Clock, cloneProbeTimeout)
+	defer cancel()
+	remote, err := n.RPC.Probe(ctx, addr)
+
+	isClone := remote.Node == n.opts.Store.NodeID() && remote.Nonce != n.opts.Nonce && (err == nil || errors.Is(err, rpc.ErrRefused))
+	if isClone {
+		n.opts.Stop(fmt.Errorf("%w (id %s, the other one listens on %s)", ErrClonedNode, remote.Node, addr))
+	}
+	return isClone
 }
 
 // seedCheckWindow is how long a starting node waits for a member of its own cluster before it concludes that its

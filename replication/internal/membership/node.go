@@ -144,8 +144,8 @@ func New(opts Options) (*Node, error) {
 }
 
 // Join connects the Node to the node's other components, registers its RPC handlers and puts the stored cluster state
-// into effect. The first argument is this node's advertised gossip address. The caller must run Follow once the node is
-// listening.
+// into effect. The first argument is this node's advertised gossip address. It stops a node whose directory is a copy of a
+// running member's, so the caller must serve no request before Join returns, and must run Follow afterwards.
 func (n *Node) Join(gossip string, parts Parts) error {
 	n.parts = parts
 	n.entry.self.Gossip = gossip
@@ -155,6 +155,7 @@ func (n *Node) Join(gossip string, parts Parts) error {
 		return err
 	}
 	if state := n.Agent.ClusterState(); state != nil {
+		n.stopIfOriginalRuns(state)
 		n.onStateAdopted(state)
 	}
 	return nil
