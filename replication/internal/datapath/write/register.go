@@ -249,12 +249,29 @@ func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) 
 		return nil
 	}
 	own, err := r.readOwnCopy(ctx)
-	if err != nil || own.Ballot() == 0 {
+	if err != nil {
 		return err
+	}
+	verdict := req.checkStaleETag(own, r.writes.ClusterTime.Now())
+	if verdict == nil {
+		return nil
+	}
+
+	_, err = r.confirmChosen(ctx, own)
+	if errors.Is(err, errNotChosen) {
+		return nil
+	}
+	return cmp.Or(err, verdict)
+}
+
+// checkStaleETag returns the write's rejection if own has replaced the version in its If-Match, and otherwise nil. The
+// rejection holds only if own is chosen.
+func (req *writeRequest) checkStaleETag(own *causal.Object, now time.Time) error {
+	if own.Ballot() == 0 {
+		return nil
 	}
 
 	// Only a replaced version never matches again. An unknown one may be a proposal that a scan has shown.
-	now := r.writes.ClusterTime.Now()
 	live := own.Live(now.UnixMilli())
 	isKnown := slices.ContainsFunc(own.Ops, func(op causal.Operation) bool { return op.Dot.ID() == req.options.IfMatch })
 	if !isKnown || len(live) == 0 || read.ETagOf(live) == req.options.IfMatch {
@@ -265,12 +282,7 @@ func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) 
 	if own.HasRecord(req.opID) || !req.isRememberedBy(own.Register, now) {
 		return nil
 	}
-
-	_, err = r.confirmChosen(ctx, own)
-	if errors.Is(err, errNotChosen) {
-		return nil
-	}
-	return cmp.Or(err, req.checkPreconditions(live))
+	return req.checkPreconditions(live)
 }
 
 // Store implements Attempt.
