@@ -24,7 +24,9 @@ import (
 )
 
 // releaseLevels maps each release in testdata to its format level.
-var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7, "0.9.0": 8}
+var releaseLevels = map[string]int{
+	"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7, "0.9.0": 8, "0.10.0": 9,
+}
 
 // settleDelay is ample virtual time for nodes to discover each other's new addresses and to agree
 // on a format level.
@@ -48,6 +50,7 @@ func TestData_Upgrade(t *testing.T) {
 				c.checkQueries(ctx)
 				c.checkFeeds(ctx)
 				c.checkLocks(ctx)
+				c.checkRetries(ctx)
 				c.checkLevel(ctx, ring.Level, "")
 			})
 		})
@@ -167,6 +170,10 @@ func (c *cluster) setHoldLevel(ctx context.Context, level int) {
 // reason as the cause of a level below ring.Level.
 func (c *cluster) checkLevel(ctx context.Context, want int, reason string) {
 	c.t.Helper()
+	if want == ring.Level {
+		reason = ""
+	}
+
 	time.Sleep(settleDelay)
 	for name, node := range c.nodes {
 		status := node.Status(ctx)
@@ -268,6 +275,24 @@ func (c *cluster) checkLocks(ctx context.Context) {
 			c.t.Errorf("lock %s has the token %d after %d", lock.Name, lease.Token(), lock.Token)
 		}
 		must.Do(c.t, lease.Unlock(ctx))
+	}
+}
+
+// checkRetries checks that a put which has seen only the forgotten attempt of a retried put does not hide the retry.
+func (c *cluster) checkRetries(ctx context.Context) {
+	c.t.Helper()
+	bucket := c.nodes["n2"].Bucket(ring.DefaultBucket)
+	for key, seen := range c.snapshot.Retries {
+		must.Get(bucket.Put(ctx, key, []byte("concurrent"), henge.WriteOptions{Context: seen}))(c.t)
+
+		var got []string
+		for _, sibling := range must.Get(bucket.Get(ctx, key, henge.ReadOptions{}))(c.t).Siblings {
+			got = append(got, string(sibling.Data))
+		}
+		slices.Sort(got)
+		if want := []string{"concurrent", "retried"}; !slices.Equal(got, want) {
+			c.t.Errorf("after a concurrent put, %s has the values %q, want %q", key, got, want)
+		}
 	}
 }
 

@@ -43,6 +43,10 @@ type snapshot struct {
 	Keys      []expectedKey         `json:"keys"`
 	Locks     []freeLock            `json:"locks"`
 	Queries   []expectedQuery       `json:"queries"`
+
+	// Retries has keys of the default bucket whose put was retried after they had forgotten its first attempt, and the
+	// context of that attempt.
+	Retries map[string]henge.Context `json:"retries"`
 }
 
 // expectedQuery is a query by a secondary index, its result, and the cursor of its third key.

@@ -14,12 +14,13 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "8be013c5" // 0.9.0
-	previousLevel  = 8
+	previousCommit = "ef145f12" // 0.10.0
+	previousLevel  = 9
 )
 
 // An operator follows the manual from the installation to a disaster, while an application writes. No acknowledged write
@@ -100,10 +101,13 @@ func (d *deployment) upgrade(binary string) {
 		n.start("henge", manual(d.t, "bootstrap"))
 		d.awaitProbe(n, "/joinedz")
 	}
-	d.awaitStatus("the format level is held", func(s request.Status) bool { return s.Level == previousLevel && s.HeldBack != "" })
+	d.awaitStatus("the format level is held", func(s request.Status) bool {
+		isReported := s.HeldBack != "" || s.Level == ring.Level // not every release has a new level
+		return s.Level == previousLevel && isReported
+	})
 
 	d.operator.run(manual(d.t, "release level"))
-	d.awaitStatus("the format level has risen", func(s request.Status) bool { return s.Level > previousLevel })
+	d.awaitStatus("the format level is the current one", func(s request.Status) bool { return s.Level == ring.Level })
 	d.operator.run(manual(d.t, "back up"))
 }
 
