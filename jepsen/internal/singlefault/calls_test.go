@@ -34,6 +34,17 @@ type arguments struct {
 	n              int // numbers the calls of a seed
 	bucket, claims kv.ExtendedBucket
 	busyKey        string
+	retriesItself  bool // see route
+}
+
+// write makes a write that the caller retries only if the route does not.
+func (a arguments) write(ctx context.Context, o henge.WriteOptions, send func(henge.WriteOptions) (henge.Receipt, error)) (err error) {
+	if a.retriesItself {
+		_, err = send(o)
+	} else {
+		_, err = kv.Retry(ctx, o, send)
+	}
+	return err
 }
 
 // quietKey returns one of enough keys that calls rarely overlap on it.
@@ -89,25 +100,27 @@ func checkStored(value henge.Value) error {
 }
 
 func put(ctx context.Context, a arguments) error {
-	_, err := kv.Put(ctx, a.bucket, a.quietKey("plain"), fmt.Appendf(nil, `{"status":"paid","n":%d}`, a.n), henge.WriteOptions{})
-	return err
+	return a.write(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return a.bucket.Put(ctx, a.quietKey("plain"), fmt.Appendf(nil, `{"status":"paid","n":%d}`, a.n), o)
+	})
 }
 
 func remove(ctx context.Context, a arguments) error {
-	_, err := kv.Delete(ctx, a.bucket, a.quietKey("plain"), henge.WriteOptions{})
-	return err
+	return a.write(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return a.bucket.Delete(ctx, a.quietKey("plain"), o)
+	})
 }
 
 func merge(ctx context.Context, a arguments) error {
-	_, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+	return a.write(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
 		return a.bucket.MergeWith(ctx, a.quietKey("views"), o, henge.Inc("n", 1))
 	})
-	return err
 }
 
 func create(ctx context.Context, a arguments) error {
-	_, err := kv.Create(ctx, a.bucket, a.newKey(), []byte(`{"n":0}`))
-	return err
+	return a.write(ctx, henge.WriteOptions{IfNoneMatch: "*"}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return a.bucket.Put(ctx, a.newKey(), []byte(`{"n":0}`), o)
+	})
 }
 
 type counter struct {

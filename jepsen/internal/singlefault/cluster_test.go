@@ -56,6 +56,8 @@ type route struct {
 	bucket func(name string, n int) kv.ExtendedBucket
 	// onlyLists marks a client that can learn of the fault only from its scans and queries.
 	onlyLists bool
+	// retriesItself marks a Henge client, which must keep the promise without kv.Retry.
+	retriesItself bool
 }
 
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
@@ -124,7 +126,7 @@ func (c *cluster) openRoutes(t *testing.T, f fault) {
 	plain := &plainClient{http: c.newHTTPClient(host), urls: healthyURLs}
 
 	c.routes = []route{
-		{name: "client", bucket: newClient()},
+		{name: "client", bucket: newClient(), retriesItself: true},
 		{name: "listing client", bucket: newClient(), onlyLists: true},
 		{name: "healthy node", bucket: embed(healthy...)},
 		{name: "HTTP", bucket: plain.bucket},

@@ -24,6 +24,8 @@ const (
 	// steadyDelay is the time after which calls should hardly notice a fault.
 	steadyDelay    = 5 * time.Second
 	callsPerSecond = 150
+	// burstPeriod is about the duration of a write, so that the fault finds the calls of the burst in all their phases.
+	burstPeriod = 8 * time.Millisecond
 )
 
 // TestMain uses one CPU, because the goroutines of a simulation mostly wait for each other.
@@ -175,22 +177,36 @@ func runSeed(t *testing.T, seed uint64, f fault, nodes int) (results []*result) 
 
 // makeCalls starts calls at random intervals until running ends, and then waits for them. It repeats all cells in a new
 // order about every three seconds. The load is an open loop, so that slow calls do not reduce it.
+//
+// Few of those calls are in flight at any one instant, so it also starts a burst of one call per cell just before the fault.
 func (c *cluster) makeCalls(running context.Context, cells []cell, seed uint64, faultStart time.Time) (results []*result) {
 	var callers sync.WaitGroup
 	defer callers.Wait()
+	startAt := func(at time.Time, cell cell) {
+		n := len(results)
+		r := &result{cell: cell, began: at.Sub(faultStart)}
+		results = append(results, r)
+		callers.Go(func() {
+			time.Sleep(time.Until(at))
+			r.err = c.makeCall(context.WithoutCancel(running), cell, n)
+			r.latency = time.Since(at)
+		})
+	}
 
 	random := rand.New(rand.NewPCG(seed, 2))
+	inBurst := make(map[string]bool)
+	for _, cell := range cells {
+		if !inBurst[cell.String()] {
+			inBurst[cell.String()] = true
+			startAt(faultStart.Add(-1-time.Duration(random.Int64N(int64(burstPeriod)))), cell)
+		}
+	}
+
 	for n := 0; running.Err() == nil; n++ {
 		if n%len(cells) == 0 {
 			random.Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
 		}
-		r := &result{cell: cells[n%len(cells)], began: time.Since(faultStart)}
-		results = append(results, r)
-
-		callers.Go(func() {
-			r.err = c.makeCall(context.WithoutCancel(running), r.cell, n)
-			r.latency = time.Since(faultStart) - r.began
-		})
+		startAt(time.Now(), cells[n%len(cells)])
 		time.Sleep(time.Duration(random.ExpFloat64() * float64(time.Second/callsPerSecond)))
 	}
 	return results
@@ -204,7 +220,10 @@ func (c *cluster) makeCall(ctx context.Context, cell cell, n int) error {
 	}
 
 	open := cell.route.bucket
-	return cell.call.run(ctx, arguments{n: n, bucket: open(cell.bucket, n), claims: open("claims", n), busyKey: c.busyKeys[cell.bucket]})
+	return cell.call.run(ctx, arguments{
+		n: n, bucket: open(cell.bucket, n), claims: open("claims", n),
+		busyKey: c.busyKeys[cell.bucket], retriesItself: cell.route.retriesItself,
+	})
 }
 
 // checkResults requires that no failover has changed a result, or lost or repeated an update of a linearizable key.
