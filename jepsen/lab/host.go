@@ -183,7 +183,8 @@ func (d *pendingDial) receiveSYN() {
 		return
 	}
 	to := n.hosts[d.to]
-	if (to != nil && to.isOffLocked()) || n.linkLocked(d.host.name, d.to).cut || n.linkLocked(d.to, d.host.name).cut {
+	isCut := n.linkLocked(d.host.name, d.to).cut || n.linkLocked(d.to, d.host.name).cut
+	if (to != nil && to.isOffLocked()) || isCut || n.linkLocked(d.host.name, net.JoinHostPort(d.to, d.port)).cut {
 		n.parkedDials = append(n.parkedDials, d)
 		return
 	}
@@ -252,6 +253,7 @@ func newConnPair(from, to *Host, port string, id uint64) (dialer, accepted *simC
 	addStream := func(a, b *simConn, id uint64) {
 		s := &connStream{net: n, link: directedLink{a.host.name, b.host.name}, id: id, from: a, to: b}
 		s.state = n.linkLocked(a.host.name, b.host.name)
+		s.portState = n.linkLocked(from.name, serverAddr)
 		s.state.streams[s] = true
 		a.out, b.in = s, s
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -34,8 +35,14 @@ type Network struct {
 	faultErrs    []error
 }
 
-// directedLink identifies one direction between two hosts.
+// directedLink identifies one direction between two hosts or, if to has a port, the connections from a host to that port.
 type directedLink struct{ from, to string }
+
+// hostOf strips the port, if any, from an address.
+func hostOf(address string) string {
+	host, _, _ := strings.Cut(address, ":")
+	return host
+}
 
 // linkState holds the faults and the open streams of a link.
 type linkState struct {
@@ -95,7 +102,7 @@ func (n *Network) linkLocked(from, to string) *linkState {
 
 // faultLinkLocked is like linkLocked, and remembers the names for checkFaults.
 func (n *Network) faultLinkLocked(from, to string) *linkState {
-	n.faultTargets[from], n.faultTargets[to] = true, true
+	n.faultTargets[from], n.faultTargets[hostOf(to)] = true, true
 	return n.linkLocked(from, to)
 }
 
@@ -116,6 +123,9 @@ func (n *Network) checkFaults(nodes []string) error {
 
 // Cut blocks the link from one host to another. Data sent over it is delayed until Mend. The opposite direction is not
 // affected.
+//
+// If to has a port, as in "n1:7421", Cut acts like a firewall rule: it blocks only the connections that from opens to that
+// port, in both directions. Gossip and all other connections between the two hosts keep working.
 func (n *Network) Cut(from, to string) {
 	n.faultLog.add(Step{Do: FaultOneWay, From: from, To: to}.String())
 	n.cut(from, to)
@@ -141,7 +151,11 @@ func (n *Network) mend(from, to string) {
 	if l := n.faultLinkLocked(from, to); l.cut {
 		outage := time.Since(l.since)
 		l.cut, l.since = false, time.Now()
-		for _, s := range l.sortedStreams() {
+		streams := l.sortedStreams()
+		if host := hostOf(to); host != to {
+			streams = slices.Concat(n.linkLocked(from, host).sortedStreams(), n.linkLocked(host, from).sortedStreams())
+		}
+		for _, s := range streams {
 			s.resumeLocked(outage)
 		}
 		n.redialLocked(outage)

@@ -347,3 +347,31 @@ func TestNetwork_CarriesHTTP(t *testing.T) {
 		}
 	})
 }
+
+// A cut to a port blocks the connections that one host opens to it, but not those in the other direction.
+func TestNetwork_CutPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a, b, connA, connB := connectHosts(t)
+		listener := must.Get(a.Listen("a:1"))(t)
+		n.Cut("a", "b:1")
+		mustWrite(t, connA, "request")
+		mustWrite(t, connB, "response")
+		expectNoData(t, connB, time.Second)
+		expectNoData(t, connA, time.Second)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := a.Dial(ctx, "b:1"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a dial to the port returned %v, want a timeout", err)
+		}
+
+		dialed := must.Get(b.Dial(t.Context(), "a:1"))(t)
+		mustWrite(t, must.Get(listener.Accept())(t), "other")
+		expectRead(t, dialed, "other")
+
+		n.Heal()
+		expectRead(t, connB, "request")
+		expectRead(t, connA, "response")
+		must.Do(t, n.checkFaults(nil))
+	})
+}
