@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/internal/nodeoptions"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -114,6 +115,8 @@ func (n *Node) Start(ctx context.Context) error {
 	p := &nodeProcess{host: n.lab.Net.Host(n.name), clock: NewClock(start, off)}
 	o := n.processOptions(p, start)
 	n.mu.Unlock()
+
+	nodeoptions.Apply(ctx, &o)
 	node, err := henge.Open(ctx, dataDir, o)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
