@@ -104,13 +104,16 @@ func (r *Round) awaitsOnlyDownNodes() bool {
 // SpareNodes returns further nodes that the request can try in order to reach its quorum, best first: replicas that
 // have come back up, fallbacks unless the request is strict, and finally nodes that were marked down only for a
 // timeout. If this node is itself a fallback, it precedes the other fallbacks.
+//
+// A forwarded request gets no node that has long been down, because its sender has a better last resort: another
+// coordinator, which may still reach that node.
 func (r *Round) SpareNodes() []quorum.Member {
 	d, p := r.Dispatcher, &r.Route.Placement
 	var live, timedOut []ring.NodeID
 	classify := func(id ring.NodeID) {
 		if d.Peers.CanServe(id, p.Partition) {
 			live = append(live, id)
-		} else if d.Health.IsOnlyUnresponsive(id) {
+		} else if d.Health.IsBrieflyUnresponsive(id) || d.Health.IsOnlyUnresponsive(id) && !r.Route.MayBeForwarded() {
 			timedOut = append(timedOut, id)
 		}
 	}
