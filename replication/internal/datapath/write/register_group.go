@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -65,11 +66,23 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer wp.Clock.AfterFunc(w.Params.Timeout/2, func() {
+	giveUp := func() {
 		if withdraw() {
 			cancel()
 		}
-	}).Stop()
+	}
+	defer wp.Clock.AfterFunc(w.Params.Timeout/2, giveUp).Stop()
+
+	// A long timeout must not delay the failover if the holder waits for replicas that only this node cannot reach.
+	if replicas := w.Placement.Replicas; w.Forwarded && w.Params.Timeout > request.DefaultTimeout {
+		defer wp.Clock.AfterFunc(request.DefaultTimeout/2, func() {
+			down := slices.DeleteFunc(slices.Clone(replicas), wp.Health.Up)
+			if len(replicas)-len(down) < ballot.Majority(replicas) {
+				giveUp()
+			}
+		}).Stop()
+	}
+
 	err := r.lock(waitCtx, queued)
 	hasWaitedTooLong := err != nil && ctx.Err() == nil
 
