@@ -6,6 +6,12 @@ import "time"
 // it is the time since one last completed. It is zero if there was no read for 30 seconds.
 func (s *Store) DiskReadLatency() time.Duration { return s.engine.fs.RecentReadLatency() }
 
+// CurrentDiskReads returns the moving average of DiskReadLatency, or 0 if the disk was not read in the last period, and how
+// long the oldest read in flight has taken.
+func (s *Store) CurrentDiskReads(period time.Duration) (average, oldest time.Duration) {
+	return s.engine.fs.CurrentReads(period)
+}
+
 // DiskLatency returns the greater of DiskReadLatency and the corresponding figure for WAL writes and fsyncs.
 func (s *Store) DiskLatency() time.Duration {
 	return max(s.DiskReadLatency(), s.engine.fs.RecentWALLatency())

@@ -48,7 +48,8 @@ var (
 	// ErrQuarantined indicates that the partition is out of service until it is rebuilt from other replicas, because
 	// the store was rolled back, for example to an old disk image.
 	ErrQuarantined = errors.New("partition is quarantined: this node's copy was rolled back and is being rebuilt from other replicas")
-	// ErrStalled indicates that the store cannot accept writes until a slow fsync completes.
+	// ErrStalled indicates that the store cannot accept writes until a slow fsync completes, or that a read has been
+	// abandoned (see WithReadInterrupt).
 	ErrStalled = errors.New("disk is stalled")
 	// ErrIndexing indicates that the key index is still being built.
 	ErrIndexing = errors.New("key index is still being built")

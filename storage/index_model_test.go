@@ -123,7 +123,7 @@ func (m *indexModel) writeUnit(r *rapid.T) {
 	}
 
 	// A transaction that is never committed stands in for the coordinator.
-	sent := &Tx{store: s, key: k, pos: pos, state: s.Partitions.stateOf(pos)}
+	sent := &Tx{ctx: context.Background(), store: s, key: k, pos: pos, state: s.Partitions.stateOf(pos)}
 	if err := errors.Join(sent.loadObject(), putTx(v)(sent)); err != nil {
 		r.Fatalf("coordinate: %v", err)
 	}

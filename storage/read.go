@@ -13,7 +13,8 @@ import (
 // Read returns the object stored under k, or nil if there is none. The caller owns the result. It may reflect a write
 // that is not durable yet and that a crash could undo. A corrupt block yields ErrCorrupt, never a nil object.
 //
-// Read takes no key lock. It checks ctx before it reads, but a read that is blocked on the disk cannot be cancelled.
+// Read takes no key lock. It checks ctx before it reads, but a read that is blocked on the disk cannot be cancelled,
+// except by WithReadInterrupt.
 func (s *Store) Read(ctx context.Context, k Key) (*causal.Object, error) {
 	o, _, err := s.readObject(ctx, k, s.Partitions.raisedEpochs().forPosition(k.Position()))
 	return o, err
@@ -184,14 +185,14 @@ func (s *Store) getWithBudget(ctx context.Context, section keySection, pos ring.
 	budget := MemoryBudgetOf(ctx)
 	l := s.Partitions.layout.Load()
 	if l == nil || section != sectionObject {
-		return s.reader.getLikelyAbsent(section, pos, k)
+		return s.reader.getLikelyAbsent(ctx, section, pos, k)
 	}
 	tree := s.Partitions.treeOf(pos.Partition(len(l.states)))
 	if budget == nil {
 		if s.metaCache.objectSize(tree, k) == 0 {
-			return s.reader.getLikelyAbsent(section, pos, k)
+			return s.reader.getLikelyAbsent(ctx, section, pos, k)
 		}
-		return s.reader.get(section, pos, k)
+		return s.reader.get(ctx, section, pos, k)
 	}
 	var stack [128]byte
 	raw, err := s.reserveAndGet(ctx, tree, k, appendKey(stack[:0], section, pos, k), budget)

@@ -47,17 +47,17 @@ type objectReader struct {
 }
 
 // get returns a copy of the stored value, or nil if there is none.
-func (r *objectReader) get(section keySection, pos ring.Position, k Key) ([]byte, error) {
+func (r *objectReader) get(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
 	var stack [128]byte
-	raw, err := r.db.get(appendKey(stack[:0], section, pos, k))
+	raw, err := r.engine.lookUp(ctx, (*database).get, appendKey(stack[:0], section, pos, k))
 	return r.finishRead(pos, k, raw, err)
 }
 
 // getLikelyAbsent is like get, but optimized for a key that probably does not exist, such as one that a write did not
 // find in the metadata cache.
-func (r *objectReader) getLikelyAbsent(section keySection, pos ring.Position, k Key) ([]byte, error) {
+func (r *objectReader) getLikelyAbsent(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
 	var stack [128]byte
-	raw, err := r.db.getLikelyAbsent(appendKey(stack[:0], section, pos, k))
+	raw, err := r.engine.lookUp(ctx, (*database).getLikelyAbsent, appendKey(stack[:0], section, pos, k))
 	return r.finishRead(pos, k, raw, err)
 }
 

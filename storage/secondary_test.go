@@ -198,7 +198,7 @@ func TestSecondary_BuildWaitsForEarlierWrites(t *testing.T) {
 		k := testKey(0)
 		segment := k.Position().Segment(testPartitions)
 		must.Do(t, s.Partitions.lockKey(t.Context(), segment, k.Position()))
-		tx := &Tx{store: s, key: k, pos: k.Position(), state: s.Partitions.stateOf(k.Position())}
+		tx := &Tx{ctx: context.Background(), store: s, key: k, pos: k.Position(), state: s.Partitions.stateOf(k.Position())}
 		b := must.Get(tx.run(KindPut, putTx(tagged("late"))))(t)
 
 		done := make(chan error, 2)

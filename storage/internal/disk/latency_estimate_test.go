@@ -2,7 +2,10 @@ package disk
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // The estimate converges on the duration of operations, reports one that is stuck, and forgets an idle disk.
@@ -34,4 +37,28 @@ func TestLatencyEstimate_Lifecycle(t *testing.T) {
 	now = now.Add(time.Minute)
 	e.begin(now)
 	expect("while operations are stuck", time.Minute, time.Minute)
+}
+
+// A stuck read is reported although others complete, and the average only while the disk is being read.
+func TestCurrentReads_StuckAndIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &ErrorFS{clock: clock.System{}}
+		expect := func(wantAverage, wantOldest time.Duration) {
+			t.Helper()
+			if average, oldest := d.CurrentReads(time.Second); average != wantAverage || oldest != wantOldest {
+				t.Errorf("got the average %v and the oldest %v, want %v and %v", average, oldest, wantAverage, wantOldest)
+			}
+		}
+
+		stuck := d.recentReads.begin(time.Now())
+		time.Sleep(8 * time.Second)
+		d.recentReads.end(d.recentReads.begin(time.Now()), time.Now())
+		expect(0, 8*time.Second)
+
+		d.recentReads.end(stuck, time.Now())
+		expect(time.Second, 0)
+
+		time.Sleep(time.Second)
+		expect(0, 0)
+	})
 }

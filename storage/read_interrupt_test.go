@@ -1,0 +1,69 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hengedb/henge/internal/must"
+)
+
+// withStalledReads runs f on a store that has testKey(1) in an sstable, and whose reads of sstables block until f returns.
+func withStalledReads(t *testing.T, f func(t *testing.T, s *Store)) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultyFS(vfs.NewMem())
+		s := openTestStore(t, fs, Options{})
+		must.Do(t, s.WriteSynced(t.Context(), testKey(1), KindPut, putTx(make([]byte, 8<<10))))
+		must.Do(t, s.db.pebble.Flush())
+		synctest.Wait()
+
+		resume := make(chan struct{})
+		fs.inject(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+				<-resume
+			}
+			return nil
+		})
+		defer func() {
+			close(resume)
+			must.Do(t, s.Close())
+		}()
+		f(t, s)
+	})
+}
+
+// A lookup that is blocked on the disk ends with its signal, and still counts as a stalled read.
+func TestReadInterrupt_Read(t *testing.T) {
+	withStalledReads(t, func(t *testing.T, s *Store) {
+		signal, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := s.Read(WithReadInterrupt(t.Context(), signal), testKey(1)); !errors.Is(err, ErrStalled) {
+			t.Errorf("got %v, want %v", err, ErrStalled)
+		}
+		if _, oldest := s.CurrentDiskReads(time.Second); oldest != time.Second {
+			t.Errorf("the oldest read has taken %v, want 1s", oldest)
+		}
+	})
+}
+
+// A write whose values could not be read reports that, and not what its callback has concluded from their absence.
+func TestReadInterrupt_Write(t *testing.T) {
+	withStalledReads(t, func(t *testing.T, s *Store) {
+		signal, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		lackedValues := false
+		err := s.WriteSynced(WithReadInterrupt(t.Context(), signal), testKey(1), KindPut, func(tx *Tx) error {
+			lackedValues = tx.Object().Stripped()
+			return errors.New("the value is not a document")
+		})
+		if !errors.Is(err, ErrStalled) || !lackedValues {
+			t.Errorf("got %v, want %v; the callback lacked the values: %t", err, ErrStalled, lackedValues)
+		}
+	})
+}
