@@ -32,7 +32,7 @@ func (op *Operator) diskAlarms() (alarms []string) {
 			"and resuming automatically once there is enough", st.Free/mib, st.Total/mib, st.Full/mib))
 	}
 	if op.opts.Disks.OwnState() == peers.DiskSlow {
-		alarms = append(alarms, "slow disk: fsyncs take much longer than on the other nodes; forwarding client writes to other replicas "+
+		alarms = append(alarms, "slow disk: fsyncs or reads take much longer than on the other nodes; forwarding client writes to other replicas "+
 			"until the disk has recovered")
 	}
 	return slices.Concat(alarms, op.walAlarms(), op.opts.Repairer.Alarms())

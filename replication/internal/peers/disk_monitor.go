@@ -38,7 +38,8 @@ const (
 // coordinators. Gossip would take too long for that. A node with a healthy disk sends nothing.
 type DiskMonitor struct {
 	*background.Worker
-	peers *Peers
+	peers   *Peers
+	started time.Time
 
 	// Only the worker uses these.
 	own       ownDisk
@@ -56,7 +57,7 @@ type DiskStats struct {
 }
 
 func newDiskMonitor(p *Peers) *DiskMonitor {
-	m := &DiskMonitor{peers: p}
+	m := &DiskMonitor{peers: p, started: p.opts.Clock.Now()}
 	m.Worker = background.NewWorker(background.WorkerOptions{Name: "disk state", Clock: p.opts.Clock, Logger: p.opts.Logger, Work: m.check})
 
 	view := &DiskView{degraded: map[ring.NodeID]diskReport{}}
@@ -98,7 +99,7 @@ func (m *DiskMonitor) check(background.Event) (time.Duration, error) {
 		m.applyOwnState(before)
 	}
 
-	if m.own.state == DiskOK && isInUse(opts.Store.Commits.Latency()) {
+	if m.own.state == DiskOK && m.latency().isInUse {
 		return clock.UntilTick(opts.Clock, busyDiskInterval), nil
 	}
 	return clock.UntilTick(opts.Clock, diskInterval), nil
@@ -106,6 +107,26 @@ func (m *DiskMonitor) check(background.Event) (time.Duration, error) {
 
 func isInUse(l storage.CommitLatency) bool {
 	return l.InFlight > 0 || l.SinceSync < l.Last+diskInterval
+}
+
+// latency returns the current measurements.
+func (m *DiskMonitor) latency() diskLatency {
+	opts := &m.peers.opts
+	syncs := opts.Store.Commits.Latency()
+	isSyncing := isInUse(syncs)
+	if !isSyncing {
+		syncs = storage.CommitLatency{}
+	}
+	reads, oldestRead := opts.Store.CurrentDiskReads(diskInterval)
+
+	l := diskLatency{
+		isInUse: isSyncing || reads > 0 || oldestRead > 0,
+		recent:  max(syncs.Recent, reads), steady: syncs.Recent, inFlight: max(syncs.InFlight, oldestRead),
+	}
+	if opts.Clock.Now().Sub(m.started) >= warmUpPeriod {
+		l.steady = l.recent
+	}
+	return l
 }
 
 // measure returns the momentary state of this node's disk.
@@ -117,12 +138,12 @@ func (m *DiskMonitor) measure() DiskState {
 
 	// Without writes, only a probe can show that the disk has recovered. Its result is read from the latency.
 	if m.own.state == DiskSlow && !isInUse(store.Commits.Latency()) {
-		_ = m.probeOwnDisk(m.Context(), slowFsync)
+		_ = m.probeOwnDisk(m.Context(), slowLatency)
 	}
-	latency := store.Commits.Latency()
+	latency := m.latency()
 	m.own.recordLatency(latency)
 	limit := m.own.probeLimit(latency)
-	if limit == 0 || !isInUse(latency) {
+	if limit == 0 {
 		return DiskOK
 	}
 
@@ -131,7 +152,7 @@ func (m *DiskMonitor) measure() DiskState {
 	faster := m.callAll(others, message.MethodDiskProbe, binary.BigEndian.AppendUint64(nil, uint64(limit)), limit)
 
 	// Look again, because a stall of all disks, or a pause of this process, may have ended before the probes arrived.
-	if faster <= len(others)/2 || m.own.probeLimit(store.Commits.Latency()) == 0 {
+	if faster <= len(others)/2 || m.own.probeLimit(m.latency()) == 0 {
 		return DiskOK
 	}
 	return DiskSlow
@@ -224,15 +245,17 @@ func (m *DiskMonitor) HandleState(_ context.Context, req *rpc.Request) ([]byte, 
 }
 
 // HandleProbe serves message.MethodDiskProbe. An earlier fsync cannot show that the disk is fast, because all disks may
-// have stalled since. It can show that the disk is slow, where a further fsync would delay the writes.
+// have stalled since. It can show that the disk is slow, where a further fsync would delay the writes. Reads are not
+// probed, because the page cache would serve them, so the earlier ones must suffice.
 func (m *DiskMonitor) HandleProbe(ctx context.Context, req *rpc.Request) ([]byte, error) {
 	if len(req.Body) != 8 {
 		return nil, fmt.Errorf("%w: disk probe of %d bytes", message.ErrMalformed, len(req.Body))
 	}
 
 	limit := time.Duration(binary.BigEndian.Uint64(req.Body))
-	if l := m.peers.opts.Store.Commits.Latency(); max(l.Last, l.InFlight) > limit {
-		return nil, fmt.Errorf("probe disk: the latest fsync has taken more than %v", limit)
+	store := m.peers.opts.Store
+	if l := store.Commits.Latency(); max(l.Last, l.InFlight, store.DiskReadLatency()) > limit {
+		return nil, fmt.Errorf("probe disk: the latest fsync or reads have taken more than %v", limit)
 	}
 	return nil, m.probeOwnDisk(ctx, limit)
 }

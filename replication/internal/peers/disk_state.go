@@ -7,7 +7,6 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage"
 )
 
 // This file has the rules by which a node steps aside as a coordinator. They perform no I/O; disk_monitor.go applies them.
@@ -52,13 +51,16 @@ func (v *DiskView) IsDegraded(id ring.NodeID) bool { return v.State(id) != DiskO
 func (v *DiskView) Compare(a, b ring.NodeID) int { return cmp.Compare(v.State(a), v.State(b)) }
 
 const (
-	// slowFsync is the latency from which a disk can count as slow. Its node then exceeds the replica timeout.
-	slowFsync = health.MinTimeout
+	// slowLatency is the latency from which a disk can count as slow. Its node then exceeds the replica timeout.
+	slowLatency = health.MinTimeout
 	// A lower latency counts once it has lasted for elevatedChecks checks, or about a second. It fails no request, but
 	// the updates of a busy key queue up behind it.
-	elevatedFsync  = slowFsync / 4
-	elevatedChecks = 10
-	// stallFactor is how much longer a single fsync must take, because healthy disks also pause now and then.
+	elevatedLatency = slowLatency / 4
+	elevatedChecks  = 10
+	// warmUpPeriod is how long after its start a node accepts elevated reads, because it is filling its caches while the
+	// others serve from theirs. A rolling restart would otherwise make each node step aside in turn.
+	warmUpPeriod = 5 * time.Minute
+	// stallFactor is how much longer a single fsync or read must take, because healthy disks also pause now and then.
 	stallFactor = 3
 	// slowFactor is how much faster the other disks must be. Otherwise another coordinator would gain little.
 	slowFactor = 4
@@ -71,33 +73,42 @@ const (
 	maxResumeDelay = time.Minute
 )
 
+// diskLatency is the measure of a slow disk. Each figure is the greater of those for fsyncs and for reads, of which it
+// includes only the kinds that the disk is performing.
+type diskLatency struct {
+	isInUse  bool
+	recent   time.Duration
+	steady   time.Duration // like recent, but without the reads of the warmUpPeriod
+	inFlight time.Duration // how long the oldest operation in progress has taken
+}
+
 // ownDisk decides the state of this node's disk. The zero value is DiskOK.
 type ownDisk struct {
 	state       DiskState
 	lastFault   time.Time
 	resumeDelay time.Duration
-	elevated    int // consecutive checks with a latency of at least elevatedFsync
+	elevated    int // consecutive checks with a latency of at least elevatedLatency
 }
 
 // recordLatency must be called once per check, before probeLimit.
-func (d *ownDisk) recordLatency(l storage.CommitLatency) {
-	if l.Recent < elevatedFsync || !isInUse(l) {
+func (d *ownDisk) recordLatency(l diskLatency) {
+	if l.steady < elevatedLatency {
 		d.elevated = 0
 		return
 	}
 	d.elevated = min(d.elevated+1, elevatedChecks)
 }
 
-// probeLimit returns how fast the other nodes' fsyncs must be for this disk to count as slow, or 0 if it is fast enough
+// probeLimit returns how fast the other nodes' disks must be for this disk to count as slow, or 0 if it is fast enough
 // in any case.
-func (d *ownDisk) probeLimit(l storage.CommitLatency) time.Duration {
-	latency := max(l.Recent, l.InFlight/stallFactor)
+func (d *ownDisk) probeLimit(l diskLatency) time.Duration {
+	latency := max(l.recent, l.inFlight/stallFactor)
 	if d.state == DiskSlow { // halve both thresholds, so that a disk that is close to one does not alternate
 		latency *= 2
 	}
 
-	isSustained := d.elevated == elevatedChecks && l.Recent >= elevatedFsync
-	if latency < slowFsync && !isSustained {
+	isSustained := d.elevated == elevatedChecks && l.steady >= elevatedLatency
+	if latency < slowLatency && !isSustained {
 		return 0
 	}
 	return min(latency/slowFactor, maxProbeLimit)

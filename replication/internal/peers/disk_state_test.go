@@ -7,25 +7,24 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
-	"github.com/hengedb/henge/storage"
 )
 
-// A disk is compared with the others only if its fsyncs are repeatedly slow, or one has stalled.
+// A disk is compared with the others only if its fsyncs or reads are repeatedly slow, or one has stalled.
 func TestOwnDisk_ProbeLimit(t *testing.T) {
 	const ms = time.Millisecond
 	for name, tc := range map[string]struct {
 		state   DiskState
-		latency storage.CommitLatency
+		latency diskLatency
 		want    time.Duration
 	}{
-		"briefly elevated":    {DiskOK, storage.CommitLatency{Recent: 80 * ms}, 0},
-		"single pause, ended": {DiskOK, storage.CommitLatency{Last: time.Second, Recent: ms}, 0},
-		"short pause":         {DiskOK, storage.CommitLatency{InFlight: 250 * ms}, 0},
-		"slow":                {DiskOK, storage.CommitLatency{Recent: 200 * ms}, 50 * ms},
-		"stalled":             {DiskOK, storage.CommitLatency{InFlight: 300 * ms}, 25 * ms},
-		"long stalled":        {DiskSlow, storage.CommitLatency{InFlight: time.Hour}, maxProbeLimit},
-		"partly recovered":    {DiskSlow, storage.CommitLatency{Recent: 80 * ms}, 40 * ms},
-		"recovered":           {DiskSlow, storage.CommitLatency{Recent: 40 * ms}, 0},
+		"briefly elevated": {DiskOK, diskLatency{recent: 80 * ms}, 0},
+		"fast":             {DiskOK, diskLatency{recent: ms}, 0},
+		"short pause":      {DiskOK, diskLatency{inFlight: 250 * ms}, 0},
+		"slow":             {DiskOK, diskLatency{recent: 200 * ms}, 50 * ms},
+		"stalled":          {DiskOK, diskLatency{inFlight: 300 * ms}, 25 * ms},
+		"long stalled":     {DiskSlow, diskLatency{inFlight: time.Hour}, maxProbeLimit},
+		"partly recovered": {DiskSlow, diskLatency{recent: 80 * ms}, 40 * ms},
+		"recovered":        {DiskSlow, diskLatency{recent: 40 * ms}, 0},
 	} {
 		d := ownDisk{state: tc.state}
 		if got := d.probeLimit(tc.latency); got != tc.want {
@@ -36,10 +35,11 @@ func TestOwnDisk_ProbeLimit(t *testing.T) {
 
 // A moderate latency leads to a comparison only while it lasts without a break.
 func TestOwnDisk_SustainedLatency(t *testing.T) {
-	elevated := storage.CommitLatency{Recent: 40 * time.Millisecond}
-	for name, interruption := range map[string]storage.CommitLatency{
-		"fast": {Recent: 20 * time.Millisecond},
-		"idle": {Recent: elevated.Recent, SinceSync: time.Minute},
+	elevated := diskLatency{recent: 40 * time.Millisecond, steady: 40 * time.Millisecond}
+	for name, interruption := range map[string]diskLatency{
+		"fast":       {recent: 20 * time.Millisecond, steady: 20 * time.Millisecond},
+		"idle":       {},
+		"cold cache": {recent: elevated.recent},
 	} {
 		var d ownDisk
 		for range 2 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
@@ -22,7 +23,16 @@ func (loc *Locator) UntilStepAside(ctx context.Context, t *Route) (context.Conte
 	if len(t.Placement.Up) < 2 {
 		return ctx, func() {}
 	}
-	return clock.WithInterrupt(ctx, t.Placement.Disks.SteppedAside, loc.Clock, t.Params.Timeout)
+	return clock.WithInterrupt(t.WithReadInterrupt(ctx), t.Placement.Disks.SteppedAside, loc.Clock, t.Params.Timeout)
+}
+
+// WithReadInterrupt returns a context under which an embedded call stops waiting for a read of the disk when this node steps
+// aside. Any other request has a sender that fails over by itself, and so need not pay for a goroutine switch per read.
+func (t *Route) WithReadInterrupt(ctx context.Context) context.Context {
+	if len(t.Placement.Up) < 2 || !embedded.IsCall(ctx) {
+		return ctx
+	}
+	return storage.WithReadInterrupt(ctx, t.Placement.Disks.SteppedAside)
 }
 
 // WasInterrupted reports whether an attempt has failed with err because its context, which UntilStepAside has derived from

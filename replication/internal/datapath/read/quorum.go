@@ -218,7 +218,7 @@ func (rp *Path) readLocal(ctx context.Context, q *Request, res *readResult) erro
 	var object *causal.Object
 	var err error
 	if q.Placement.IsReplica {
-		object, err = rp.Store.ReadCached(ctx, q.Key, res.cached)
+		object, err = rp.Store.ReadCached(q.WithReadInterrupt(ctx), q.Key, res.cached)
 	} else {
 		object, _, err = rp.Replica.ReadLocal(ctx, q.Key, false)
 	}
@@ -229,9 +229,9 @@ func (rp *Path) readLocal(ctx context.Context, q *Request, res *readResult) erro
 		if ctx.Err() != nil { // a canceled or expired request is not a storage error
 			return context.Cause(ctx)
 		}
-		// Log the error unless it is corruption or an out-of-service (quarantined) partition. Those are reported once
-		// when they are detected, and would otherwise flood the log.
-		if !errors.Is(err, storage.ErrCorrupt) && !errors.Is(err, storage.ErrQuarantined) {
+		// Log the error unless it is corruption, an out-of-service (quarantined) partition or a stall. Those are reported
+		// once when they are detected, and would otherwise flood the log.
+		if !errors.Is(err, storage.ErrCorrupt) && !errors.Is(err, storage.ErrQuarantined) && !errors.Is(err, storage.ErrStalled) {
 			rp.Log.Error("local read failed", datapath.AttrKey(q.Key), datapath.AttrErr(err))
 		}
 		return message.ToClientError(err)

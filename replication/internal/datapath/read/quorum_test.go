@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // A read rejects a response whose values were stripped, unless it requested none.
@@ -26,7 +27,7 @@ func TestGet_RejectsResponseWithoutValues(t *testing.T) {
 // A partition that is quarantined after a get has checked its lease and read its copy does not serve that get locally.
 func TestLease_QuarantinedDuringGet(t *testing.T) {
 	c := testcluster.New(t, testcluster.Options{Nodes: 3})
-	rp := &Path{Node: &datapath.Node{Peers: peers.New(peers.Options{Store: c.Nodes[0].Store})}}
+	rp := &Path{Node: &datapath.Node{Peers: peers.New(peers.Options{Store: c.Nodes[0].Store, Clock: clock.System{}})}}
 	q := &Request{Route: placement.Route{Placement: placement.List{IsReplica: true}, Params: placement.Params{Quorum: 2}}, grantors: c.IDs(1)}
 	if !rp.canServeLocally(q) {
 		t.Fatal("the lease does not complete the read quorum")

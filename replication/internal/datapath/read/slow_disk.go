@@ -7,7 +7,9 @@ import (
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -26,9 +28,16 @@ func (rp *Path) shouldBypassDisk(q *Request) bool {
 	if !p.IsReplica || len(p.Up) <= q.Params.Quorum {
 		return false
 	}
+
+	// The average hides a few stuck reads among many that the page cache serves, but the node steps aside for those too.
+	isSlow := rp.IsDiskSlowerThan(p.Up[q.Params.Quorum]) || p.Disks.State(rp.Self) == peers.DiskSlow
+	return isSlow && !rp.Store.IsValueCached(key) && rp.Store.CachedSize(key) <= MaxUnreservedBytes
+}
+
+// IsDiskSlowerThan reports whether a read of this node's disk takes longer than a read from the given node.
+func (rp *Path) IsDiskSlowerThan(id ring.NodeID) bool {
 	latency := rp.Store.DiskReadLatency()
-	return latency > slowDiskLatency && !rp.Store.IsValueCached(key) && rp.Store.CachedSize(key) <= MaxUnreservedBytes &&
-		latency > rp.Peers.Distance(p.Up[q.Params.Quorum])+rp.Peers.Hedging.Delay()
+	return latency > slowDiskLatency && latency > rp.Peers.Distance(id)+rp.Peers.Hedging.Delay()
 }
 
 // collectBypassingDisk collects R responses from other replicas. This node's copy is read only in place of a replica that

@@ -56,7 +56,7 @@ func (rp *Path) ReadUnit(ctx context.Context, bucket string, keys []string, foun
 		calls[node].Send(rp.dispatcher, node, message.MethodReadUnit, &route, responses.Done)
 	}
 
-	ctx, cancel := rp.Replica.WithUnitLimits(ctx)
+	ctx, cancel := rp.Replica.WithUnitLimits(q.WithReadInterrupt(ctx))
 	defer cancel()
 	for i, read := range reads {
 		if at := slices.Index(read.replicas, rp.Self); at >= 0 {
