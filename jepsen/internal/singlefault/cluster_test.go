@@ -47,6 +47,8 @@ type cluster struct {
 	busyKeys map[string]string // by bucket
 	routes   []route
 	closers  []func() error
+
+	faultyDisk *readDelayDisk // nil unless the fault affects reads
 }
 
 // route is a way in which a program reaches the cluster.
@@ -76,6 +78,10 @@ func newCluster(t *testing.T, l *lab.Lab, seed uint64, f fault) *cluster {
 
 	time.Sleep(5 * time.Second) // until the format level has risen
 	c.createBuckets(t)
+	if f.affectsReads {
+		c.faultyDisk = restartWithReadDelay(t, c.faulty, tinyCacheBytes, 0)
+		time.Sleep(warmUpPeriod)
+	}
 	c.openRoutes(t, f)
 	return c
 }

@@ -2,7 +2,7 @@
 //
 // The table has a cell for each call, kind of bucket, route and deadline. A seed selects one fault and one cluster
 // size, draws the faulty node and the instant, and makes the calls of all cells before, during and after the fault.
-// Any 18 consecutive seeds cover all faults on both sizes:
+// Any 28 consecutive seeds cover all faults on both sizes:
 //
 //	HENGE_SEEDS=100 go test -v ./jepsen/internal/singlefault -run Table  the promise, with a table of latencies
 //	HENGE_SEED=7 go test -v ./jepsen/internal/singlefault -run Table     one seed

@@ -16,9 +16,13 @@ type fault struct {
 	inject func(t *testing.T, c *cluster, d time.Duration)
 	// isDiskFault extends the promise to the program that embeds the faulty node.
 	isDiskFault bool
+	// affectsReads needs a faulty node that has more data than memory.
+	affectsReads bool
+	// isIntermittent marks a fault that begins or ends at least every two seconds, so that it has no steady state.
+	isIntermittent bool
 }
 
-// promisedFaults has an odd length, so that consecutive seeds combine each fault with both cluster sizes.
+// promisedFaults are selected by the seed's remainder, and mutants name seeds, so add new ones at the end.
 var promisedFaults = []fault{
 	{name: "kill", inject: kill},
 	{name: "slow disk", inject: slowDisk, isDiskFault: true},
@@ -29,6 +33,11 @@ var promisedFaults = []fault{
 	{name: "power loss", inject: powerOff},
 	{name: "restart", inject: restart},
 	{name: "cut from all", inject: cutFromAll},
+	{name: "sends no requests", inject: cutOutgoingRequests},
+	{name: "slow reads", inject: slowReads, isDiskFault: true, affectsReads: true},
+	{name: "receives no requests", inject: cutIncomingRequests},
+	{name: "stalled reads", inject: stallReads, isDiskFault: true, affectsReads: true},
+	{name: "repeated pauses", inject: pauseRepeatedly, isIntermittent: true},
 }
 
 var unpromisedFaults = []fault{
@@ -64,6 +73,38 @@ func (c *cluster) startAfter(t *testing.T, d time.Duration) {
 func pause(_ *testing.T, c *cluster, d time.Duration) {
 	c.faulty.Stall(d)
 	time.Sleep(d)
+}
+
+// pauseRepeatedly lets the node pause and run in turns of about a second.
+func pauseRepeatedly(t *testing.T, c *cluster, d time.Duration) {
+	turn := func() time.Duration { return 500*time.Millisecond + time.Duration(c.rand.Int64N(int64(time.Second))) }
+
+	end := time.Now().Add(d)
+	pause(t, c, turn())
+	for time.Now().Before(end) {
+		time.Sleep(turn())
+		pause(t, c, turn())
+	}
+}
+
+func rpcAddress(node string) string { return node + ":7421" }
+
+// cutOutgoingRequests acts like a wrong egress rule. The node still responds to its peers and clients.
+func cutOutgoingRequests(_ *testing.T, c *cluster, d time.Duration) {
+	for _, peer := range c.healthyNames() {
+		c.Net.Cut(c.faulty.Name(), rpcAddress(peer))
+	}
+	time.Sleep(d)
+	c.Net.Heal()
+}
+
+// cutIncomingRequests acts like a wrong ingress rule. The node still reaches its peers, and responds to its clients.
+func cutIncomingRequests(_ *testing.T, c *cluster, d time.Duration) {
+	for _, peer := range c.healthyNames() {
+		c.Net.Cut(peer, rpcAddress(c.faulty.Name()))
+	}
+	time.Sleep(d)
+	c.Net.Heal()
 }
 
 func cutFromPeers(_ *testing.T, c *cluster, d time.Duration) { c.cut(c.healthyNames(), d) }

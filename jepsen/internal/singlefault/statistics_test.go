@@ -63,8 +63,10 @@ func (s *statistics) add(f fault, results []*result) {
 		case r.began+r.latency < 0:
 			s.healthy.add(r)
 		case r.began >= steadyDelay && r.began < r.faultLength:
-			s.steady.add(r)
 			own.steady.add(r)
+			if !f.isIntermittent {
+				s.steady.add(r)
+			}
 		}
 	}
 }

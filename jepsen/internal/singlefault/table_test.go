@@ -41,8 +41,10 @@ func TestSingleFault_Table(t *testing.T) {
 	defer stats.log(t)
 
 	seeds.Over(t, 0, uint64(len(promisedFaults)), func(t *testing.T, seed uint64) {
-		f := promisedFaults[seed%uint64(len(promisedFaults))]
-		results := runSeed(t, seed, f, 3+2*int(seed%2))
+		// The cluster size alternates between the faults, and between the rounds of each.
+		round, index := seed/uint64(len(promisedFaults)), seed%uint64(len(promisedFaults))
+		f := promisedFaults[index]
+		results := runSeed(t, seed, f, 3+2*int((round+index)%2))
 		stats.add(f, results)
 
 		for _, r := range results {
@@ -107,6 +109,8 @@ type result struct {
 	faultLength time.Duration
 	latency     time.Duration
 	err         error
+
+	isIntermittent bool // see fault
 }
 
 type verdict string
@@ -141,7 +145,8 @@ func (r result) verdict() verdict {
 // isNearTransition reports whether the call was in flight as the fault began or ended, or began within d after that.
 func (r result) isNearTransition(d time.Duration) bool {
 	overlaps := func(at time.Duration) bool { return r.began+r.latency >= at && r.began < at+d }
-	return overlaps(0) || overlaps(r.faultLength)
+	isDuringFault := r.began >= 0 && r.began < r.faultLength
+	return overlaps(0) || overlaps(r.faultLength) || r.isIntermittent && isDuringFault
 }
 
 // runSeed makes calls before, during and after a fault, and checks that their results are right.
@@ -169,6 +174,7 @@ func runSeed(t *testing.T, seed uint64, f fault, nodes int) (results []*result) 
 
 		for _, r := range results {
 			r.faultLength = length
+			r.isIntermittent = f.isIntermittent
 		}
 		c.checkResults(t, results)
 	})

@@ -1,0 +1,81 @@
+package singlefault
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/internal/nodeoptions"
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+// tinyCacheBytes is less than the table's data, so that a node keeps reading its disk.
+const tinyCacheBytes = 16 << 10
+
+// warmUpPeriod is the time after its start in which a node takes moderately slow reads for a cold cache.
+const warmUpPeriod = 5 * time.Minute
+
+// commitLocker is the method by which a lab's disk keeps virtual time going during a slow fsync.
+type commitLocker interface{ LockCommits() (unlock func()) }
+
+// readDelayDisk is a lab's disk whose reads of sstables can be slow, while its fsyncs stay fast.
+type readDelayDisk struct {
+	vfs.FS
+	commitLocker
+
+	delay   atomic.Int64
+	delayed atomic.Int64 // counts the reads that the delay has applied to
+}
+
+// restartWithReadDelay restarts a node, which moves its data to sstables and empties its caches.
+func restartWithReadDelay(t *testing.T, n *lab.Node, cacheBytes int64, delay time.Duration) *readDelayDisk {
+	d := new(readDelayDisk)
+	d.setDelay(delay)
+	ctx := nodeoptions.WithEdit(t.Context(), func(o *henge.Options) {
+		d.FS = errorfs.Wrap(o.Seams.FS, errorfs.InjectorFunc(d.delayRead))
+		d.commitLocker = o.Seams.FS.(commitLocker)
+		o.Seams.FS = d
+		o.CacheBytes = cacheBytes
+	})
+
+	n.Kill()
+	must.Do(t, n.Start(ctx))
+	n.SlowDisk(normalFsync)
+	must.Do(t, n.AwaitReady(ctx))
+	return d
+}
+
+func (d *readDelayDisk) setDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+
+func (d *readDelayDisk) delayRead(op errorfs.Op) error {
+	delay := time.Duration(d.delay.Load())
+	if delay > 0 && op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+		d.delayed.Add(1)
+		time.Sleep(delay)
+	}
+	return nil
+}
+
+func slowReads(t *testing.T, c *cluster, d time.Duration) {
+	c.delayReads(t, time.Duration(pick(c.rand, 20, 40, 80, 200, 500, 1000, 3000))*time.Millisecond, d)
+}
+
+// stallReads makes each read last for the whole fault.
+func stallReads(t *testing.T, c *cluster, d time.Duration) { c.delayReads(t, d, d) }
+
+func (c *cluster) delayReads(t *testing.T, delay, d time.Duration) {
+	t.Logf("each read of an sstable on %s takes %v", c.faulty.Name(), delay)
+	c.faultyDisk.setDelay(delay)
+	time.Sleep(d)
+	c.faultyDisk.setDelay(0)
+
+	if c.faultyDisk.delayed.Load() == 0 {
+		t.Errorf("%s has read no sstable during the fault", c.faulty.Name())
+	}
+}
