@@ -55,7 +55,7 @@ func (wp *Path) runFollowUps(ctx context.Context, w *Operation, acks *ackSummary
 // has had so far.
 func (wp *Path) nextFollowUp(ctx context.Context, client, w *Operation, acks *ackSummary, count int) (*followUp, error) {
 	switch {
-	case w.req.isBlind() && len(acks.missedVersions) > 0 && count < maxOverwrites:
+	case len(acks.missedVersions) > 0 && w.req.canReplaceMissed(count):
 		return wp.replaceMissedVersions(ctx, client, w, acks)
 	case len(acks.priors) == 0, w.Op == datapath.OpRenew && w.mayBeReplaced(acks.local):
 		return nil, nil
