@@ -32,7 +32,7 @@ const (
 	flagContentType
 	flagMeta
 	flagCopy
-	flagForgotten
+	flagReplaced
 )
 
 // maxCachedHistory is the longest history of a linearizable key that is cached. A longer one is omitted like a value,
@@ -132,9 +132,9 @@ func appendSibling(dst []byte, ops []causal.Operation, s *causal.Sibling) []byte
 		flags |= flagCopy
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.CopyOf))
 	}
-	if s.Forgotten != 0 {
-		flags |= flagForgotten
-		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Forgotten))
+	if s.Replaced != 0 {
+		flags |= flagReplaced
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Replaced))
 	}
 	dst[at] = flags
 	return dst
@@ -260,7 +260,7 @@ func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) 
 	if flags&flagCopy != 0 {
 		s.CopyOf = causal.Stamp(r.Uint64())
 	}
-	if flags&flagForgotten != 0 {
-		s.Forgotten = causal.Stamp(r.Uint64())
+	if flags&flagReplaced != 0 {
+		s.Replaced = causal.Stamp(r.Uint64())
 	}
 }

@@ -37,7 +37,7 @@ func randomObject(rng *rand.Rand, policy causal.Policy) (o *causal.Object) {
 			w.Stamp = causal.Stamp(rng.Uint64N(3))
 		case 7:
 			w.CopyOf = w.Stamp - 1
-			w.Forgotten = causal.Stamp(rng.Uint64N(3))
+			w.RecordsReplaced = true
 		}
 		o = o.Put(w)
 		if rng.IntN(20) == 0 && len(o.Siblings) == 1 && !o.Siblings[0].Tombstone {

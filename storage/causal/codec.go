@@ -25,7 +25,7 @@ const (
 	flagTombstone  = 1 << 0
 	flagStripped   = 1 << 1
 	flagCopy       = 1 << 2
-	flagForgotten  = 1 << 3
+	flagReplaced   = 1 << 3
 	// Minimum encoded sizes of list elements. The decoder uses them to reject a count that the remaining input cannot
 	// hold, before it allocates.
 	minDotSize     = 9
@@ -126,8 +126,8 @@ func (s *Sibling) appendTo(dst []byte) []byte {
 	if s.CopyOf != 0 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.CopyOf))
 	}
-	if s.Forgotten != 0 {
-		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Forgotten))
+	if s.Replaced != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Replaced))
 	}
 	dst = binary.AppendUvarint(dst, uint64(s.Expiry))
 	dst = appendString(dst, s.ContentType)
@@ -153,8 +153,8 @@ func (s *Sibling) encodedFlags() byte {
 	if s.CopyOf != 0 {
 		flags |= flagCopy
 	}
-	if s.Forgotten != 0 {
-		flags |= flagForgotten
+	if s.Replaced != 0 {
+		flags |= flagReplaced
 	}
 	return flags
 }
@@ -298,7 +298,7 @@ func (d *decoder) readOps(spare []Operation, limit int) []Operation {
 
 func (d *decoder) readSibling(s *Sibling) {
 	flags := d.Byte()
-	if flags&^(flagTombstone|flagStripped|flagCopy|flagForgotten) != 0 {
+	if flags&^(flagTombstone|flagStripped|flagCopy|flagReplaced) != 0 {
 		d.Check(false)
 	}
 
@@ -311,9 +311,9 @@ func (d *decoder) readSibling(s *Sibling) {
 		s.CopyOf = Stamp(d.Uint64())
 		d.Check(s.CopyOf != 0)
 	}
-	if flags&flagForgotten != 0 {
-		s.Forgotten = Stamp(d.Uint64())
-		d.Check(s.Forgotten != 0)
+	if flags&flagReplaced != 0 {
+		s.Replaced = Stamp(d.Uint64())
+		d.Check(s.Replaced != 0)
 	}
 	s.Expiry = int64(d.Uint())
 	s.ContentType = d.readString()

@@ -15,7 +15,7 @@ import (
 
 // addCopy repeats a put as a coordinator does from format level 8. It returns o if the put has been replaced.
 func (h *history) addCopy(o *Object, actor Actor, value string) *Object {
-	w := Write{Op: opOf(value), Generation: 1, Value: []byte(value)}
+	w := Write{Op: opOf(value), Generation: 1, Value: []byte(value), RecordsReplaced: h.recordsReplaced}
 	var others []Dot
 	for _, s := range o.Siblings {
 		if s.Op != w.Op {
@@ -56,7 +56,7 @@ func TestCopy_HiddenWithOriginal(t *testing.T) {
 // even if an unrelated sibling keeps the key from being empty.
 func TestCopy_CoordinatorsRepeatOverEachOther(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		h := history{policy: Siblings}
+		h := history{policy: Siblings, recordsReplaced: rapid.Bool().Draw(t, "format level 9")}
 		unrelated := h.put(nil, 9, "z")
 		values := []string{"a", "b", "c"}[:rapid.IntRange(2, 3).Draw(t, "coordinators")]
 		var stored []*Object
@@ -90,14 +90,15 @@ func TestCopy_CoordinatorsRepeatOverEachOther(t *testing.T) {
 func TestCopy_Encoding(t *testing.T) {
 	const version = "0000000000000001" + "02" + "07000000000000000000000000000000" + "0000000000000005"
 	for _, tc := range []struct {
-		copyOf, forgotten Stamp
-		want              string
+		copyOf, replaced Stamp
+		want             string
 	}{
 		{3, 0, "04" + version + "0000000000000003" + "00000000"},
 		{0, 2, "08" + version + "0000000000000002" + "00000000"},
 		{3, 2, "0c" + version + "0000000000000003" + "0000000000000002" + "00000000"},
 	} {
-		o := (*Object)(nil).Put(Write{Dot: Dot{1, 2}, Op: OpID{7}, Stamp: 5, CopyOf: tc.copyOf, Forgotten: tc.forgotten, Policy: Siblings})
+		o := (*Object)(nil).Put(Write{Dot: Dot{1, 2}, Op: OpID{7}, Stamp: 5, CopyOf: tc.copyOf, Policy: Siblings})
+		o.Siblings[0].Replaced = tc.replaced
 		if got := hex.EncodeToString(o.Siblings[0].appendTo(nil)); got != tc.want {
 			t.Errorf("the encoding is\n%s, want\n%s", got, tc.want)
 		}

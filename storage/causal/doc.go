@@ -48,5 +48,5 @@
 // If an object has pins (format level 5), 0x40 is added to its policy byte, and they follow ops in the same form.
 //
 // Bit 2 of a sibling's flags (format level 8) means that the 8 bytes of [Sibling.CopyOf] follow its timestamp. Bit 3
-// (format level 9) means that those of [Sibling.Forgotten] come next.
+// (format level 9) means that those of [Sibling.Replaced] come next.
 package causal

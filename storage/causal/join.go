@@ -163,7 +163,7 @@ func compareContent(s, t *Sibling) int {
 		cmp.Compare(s.Stamp, t.Stamp), bytes.Compare(s.Op[:], t.Op[:]), cmp.Compare(s.Expiry, t.Expiry),
 		cmp.Compare(tombstoneRank(s), tombstoneRank(t)), strings.Compare(s.ContentType, t.ContentType),
 		slices.CompareFunc(s.Meta, t.Meta, comparePairs), cmp.Compare(s.Size, t.Size), bytes.Compare(s.Value, t.Value),
-		cmp.Compare(s.CopyOf, t.CopyOf), cmp.Compare(s.Forgotten, t.Forgotten),
+		cmp.Compare(s.CopyOf, t.CopyOf), cmp.Compare(s.Replaced, t.Replaced),
 	)
 }
 

@@ -57,16 +57,7 @@ func (o *Object) Find(op OpID) (Operation, bool) {
 
 // RemembersSince reports whether the object's recent operations include all that it has had since the given time.
 func (o *Object) RemembersSince(since Stamp) bool {
-	return len(o.Ops) < maxOps || o.LatestForgotten() < since
-}
-
-// LatestForgotten returns an upper bound for the timestamps of the operations that the object has had but no longer
-// lists among its recent ones, or 0 if there are none.
-func (o *Object) LatestForgotten() Stamp {
-	if o == nil || len(o.Ops) < maxOps {
-		return 0
-	}
-	return o.Ops[len(o.Ops)-1].Stamp
+	return len(o.Ops) < maxOps || o.Ops[len(o.Ops)-1].Stamp < since
 }
 
 // joinOps merges two lists of operations that are sorted newest first, and keeps the newest maxOps.

@@ -17,6 +17,8 @@ import (
 type history struct {
 	policy Policy
 	now    Stamp
+
+	recordsReplaced bool // otherwise the versions are those of earlier releases
 }
 
 func opOf(value string) OpID { return NewOpID("", value, "put", nil) }
@@ -42,7 +44,7 @@ func (h *history) retry(o *Object, actor Actor, value string) *Object {
 
 func (h *history) putAs(o *Object, actor Actor, value string, op OpID) *Object {
 	h.now++
-	return o.Put(Write{Dot: Dot{actor, uint64(h.now)}, Stamp: h.now, Op: op, Policy: h.policy, Generation: 1, Value: []byte(value)})
+	return o.Put(Write{Dot: Dot{actor, uint64(h.now)}, Stamp: h.now, Op: op, Policy: h.policy, Generation: 1, Value: []byte(value), RecordsReplaced: h.recordsReplaced})
 }
 
 func liveValues(o *Object) string {
@@ -58,7 +60,7 @@ func liveValues(o *Object) string {
 // those nodes return, the key shows the last write and a concurrent one, and nothing else.
 func TestPin_HiddenCopiesStayReplaced(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		h := history{policy: Siblings}
+		h := history{policy: Siblings, recordsReplaced: rapid.Bool().Draw(t, "format level 9")}
 		concurrent := h.put(nil, 9, "z")
 		var current *Object
 		var isolated [3]*Object

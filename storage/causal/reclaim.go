@@ -31,7 +31,7 @@ func (o *Object) Reclaimed() *Object {
 	reclaimed := *o
 	reclaimed.Siblings = slices.Clone(o.Siblings)
 	for i, s := range o.Siblings {
-		reclaimed.Siblings[i] = Sibling{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true, CopyOf: s.CopyOf, Forgotten: s.Forgotten}
+		reclaimed.Siblings[i] = Sibling{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true, CopyOf: s.CopyOf, Replaced: s.Replaced}
 		if removalOf(&s) != (removal{}) {
 			reclaimed.Siblings[i].Meta = s.Meta
 		}

@@ -6,6 +6,33 @@ import (
 	"slices"
 )
 
+// Two coordinators can each apply a retried write. A read hides one version once another has been replaced, because the
+// replaced value would otherwise return. But whatever the hidden version has replaced disappears with it, so every rule
+// that hides a version keeps this invariant:
+//
+//	A version is hidden only by another version of its write that is dated after everything that it has replaced.
+//
+// No write is then lost. Suppose that v was replaced by w, and w is not visible. Either w was replaced too, and is dated
+// after v because the hybrid clock dates a version after all that it replaces. Or w is hidden, and a version of its write
+// that is dated after v was replaced. Timestamps therefore rise strictly along the chain of replaced versions, which must
+// end at a visible value or a delete. The proof depends on no clock, and on no memory, because a key that has forgotten a
+// version only hides less.
+//
+// The price is that a replaced value stays visible if its other version has replaced a newer write.
+//
+// Versions that were written below format level 9, or by release 0.10.0, do not record what they have replaced. Two rules
+// remain only for such stored data: isLastOfCycle, and that a read never hides all siblings.
+
+// recordReplaced notes that s replaces another sibling. An earlier version of its own write is no loss, but what that
+// version has replaced would be.
+func (s *Sibling) recordReplaced(old *Sibling) {
+	if old.Op.isSameWrite(s.Op) {
+		s.Replaced = max(s.Replaced, old.Replaced)
+	} else {
+		s.Replaced = max(s.Replaced, old.Stamp)
+	}
+}
+
 // Live returns the siblings that are visible to a read at the given time, in Unix milliseconds. It omits tombstones and
 // expired siblings. If two coordinators applied the same operation, at most one of the versions is returned, and among
 // siblings with equal content only the newest. A document's expiry entries are applied, but not returned. The caller
@@ -84,23 +111,32 @@ func (o *Object) NeedsValues(now int64) bool {
 }
 
 // dedupeOps hides the siblings that exist because two coordinators applied the same client operation: either another
-// sibling has the same operation ID, or the object has seen and superseded another version of that operation. It never
-// hides all siblings. Duplicates with a TTL expire at the earliest of their times, so that a retry does not extend the
-// TTL.
+// sibling shows the same operation, or the object has seen and superseded another version of that operation. Duplicates
+// with a TTL expire at the earliest of their times, so that a retry does not extend the TTL.
 func (o *Object) dedupeOps() []Sibling {
 	if o.Policy != Siblings || len(o.Siblings) < 2 {
 		return o.Siblings
 	}
+
 	var visible []Sibling
 	for _, s := range o.Siblings {
-		if i := slices.IndexFunc(visible, func(t Sibling) bool { return t.Op == s.Op && s.Op != (OpID{}) }); i >= 0 {
-			visible[i].Expiry = earliestExpiry(visible[i].Expiry, s.Expiry)
+		i := slices.IndexFunc(visible, func(t Sibling) bool { return t.Op == s.Op && s.Op != (OpID{}) })
+		if i >= 0 {
+			s.Expiry = earliestExpiry(visible[i].Expiry, s.Expiry)
+			visible[i].Expiry = s.Expiry
+		}
+
+		// A sibling can stand for another of its operation only if it has the value.
+		isRepresented := i >= 0 && (!visible[i].Tombstone || s.Tombstone)
+		if isRepresented || o.hasSupersededDuplicate(s) && !o.isLastOfCycle(s) {
 			continue
 		}
-		if !o.hasSupersededDuplicate(s) || o.isLastOfCycle(s) {
-			visible = append(visible, s)
+		if i >= 0 {
+			visible = slices.Delete(visible, i, i+1)
 		}
+		visible = append(visible, s)
 	}
+
 	if len(visible) == 0 {
 		return o.Siblings[:1]
 	}
@@ -120,22 +156,24 @@ func (o *Object) hasSupersededDuplicate(s Sibling) bool {
 	return found
 }
 
-// supersededDuplicate returns the timestamp of another version of s's operation that a later write has replaced.
+// supersededDuplicate returns the timestamp of another version of s's operation that a later write has replaced, and
+// that is dated after everything that s has replaced.
 func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 	if s.Op == (OpID{}) || o.Policy == Merge { // CRDT entries of one write share its operation ID without being duplicates
 		return 0, false
 	}
 
-	if s.CopyOf != 0 && !o.hasOriginal(s) {
+	if s.CopyOf > s.Replaced && !o.hasOriginal(s) {
 		return s.CopyOf, true
 	}
 	for _, known := range o.Ops {
-		if known.Op == s.Op && known.Dot != s.Dot && o.Context.Covers(known.Dot) && !o.hasSibling(known.Dot) {
+		canHide := known.Op == s.Op && known.Stamp > s.Replaced
+		if canHide && o.Context.Covers(known.Dot) && !o.hasSibling(known.Dot) {
 			return known.Stamp, true
 		}
 	}
 	for _, pin := range o.Pins {
-		canHide := o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && pin.Stamp > s.Forgotten
+		canHide := o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && pin.Stamp > s.Replaced
 		if canHide && o.isPinSuperseded(pin) {
 			return pin.Stamp, true
 		}

@@ -72,6 +72,8 @@ func TestLive_Examples(t *testing.T) {
 		"zero operation IDs are not duplicates":          {siblings: []sib{{1, 0, false, 0}, {2, 0, false, 0}}, want: []uint64{1, 2}},
 		"tombstone is hidden":                            {siblings: []sib{{1, x, true, 0}, {2, y, false, 0}}, want: []uint64{2}},
 		"duplicate of a deleted operation is hidden":     {siblings: []sib{{2, x, false, 0}, {3, y, true, 0}}, gone: []sib{{1, x, false, 0}}},
+		"copy without a value hides no value":            {siblings: []sib{{1, x, true, 0}, {2, x, false, 0}}, want: []uint64{2}},
+		"reclaimed duplicate ends the TTL":               {siblings: []sib{{1, x, true, 100}, {2, x, false, 200}}},
 		"only a tombstone":                               {siblings: []sib{{1, x, true, 0}}},
 		"expires in the future":                          {siblings: []sib{{1, x, false, 101}}, want: []uint64{1}},
 		"expires now":                                    {siblings: []sib{{1, x, false, 100}}},
@@ -83,7 +85,7 @@ func TestLive_Examples(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := &Object{Policy: max(test.policy, Siblings), Generation: 1}
-			op := func(s sib) []Operation { return []Operation{{0, Dot{1, s.counter}, OpID{s.op}}} }
+			op := func(s sib) []Operation { return []Operation{{1, Dot{1, s.counter}, OpID{s.op}}} }
 			for _, s := range test.gone {
 				o.Context, o.Ops = o.Context.withDot(Dot{1, s.counter}, 0), joinOps(o.Ops, op(s))
 			}

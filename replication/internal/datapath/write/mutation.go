@@ -64,7 +64,7 @@ func (m *mutation) run(stored *causal.Object, apply applyFunc) (*causal.Object, 
 	switch {
 	case err != nil:
 	case m.needsPin():
-		next, err = m.hideIfOverwritten(next.Pin(m.req.opID, causal.StampOf(m.now)))
+		next, err = m.hideIfOverwritten(next.Pin(m.req.opID, m.pinDate(stored)))
 	case e.isApplied && m.needsReplayRecord():
 		next = next.AddReplayRecord(m.req.opID)
 	}
@@ -224,7 +224,6 @@ func (req *writeRequest) checkDocumentExpiry(current *causal.Object, live []caus
 // putVersion adds the one version of a put or delete.
 func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *causal.Object, copiedExpiry lineageLink, err error) {
 	version := m.newVersion(seen)
-	version.Forgotten = m.latestForgottenAttempt(current)
 	observed := m.observedContext(seen)
 	version.Dot, version.Stamp, err = m.nextDot(observed)
 	if err != nil {
@@ -317,6 +316,7 @@ func (m *mutation) newVersion(seen *causal.Seen) causal.Write {
 	return causal.Write{
 		Op: req.opID, Seen: seen, Policy: conflictPolicy(m.bucket), Generation: m.bucket.Generation, Epoch: m.epoch,
 		Expiry: req.expiry, Tombstone: req.isDelete(), ContentType: req.options.ContentType, Meta: req.meta, Value: req.value,
+		RecordsReplaced: m.level >= formatlevel.ReplacedStamps,
 	}
 }
 

@@ -1,13 +1,13 @@
 package write
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/causal/document"
@@ -98,20 +98,27 @@ func (wp *Path) countEviction(before, after *causal.Object) {
 	}
 }
 
-// latestForgottenAttempt returns causal.Sibling.Forgotten for a version of the write that is added to o. A write with a
-// causal context needs none, because its second version replaces no more than its first.
-func (m *mutation) latestForgottenAttempt(o *causal.Object) causal.Stamp {
-	req := m.req
-	isRetriedOverwrite := m.mayHaveCopy && req.clientContext == nil && !req.isDelete()
-	if !isRetriedOverwrite || conflictPolicy(m.bucket) != causal.Siblings || m.level < formatlevel.ForgottenAttempts {
-		return 0
+// pinDate returns the timestamp for the pin of a write whose record the new object lacks, because a merge has evicted it or
+// the write was skipped. Such a pin hides the write's versions, so it must not be dated after the version that has been
+// found, which is the write's own or else a later item's. Otherwise it would hide one that has replaced newer writes.
+func (m *mutation) pinDate(stored *causal.Object) causal.Stamp {
+	date := earliestRecord(m.req.opID, stored, m.read, m.prior)
+	for _, later := range m.req.options.Attempt.Successors {
+		date = cmp.Or(date, earliestRecord(opIDOf(later), stored, m.read, m.prior))
 	}
 
-	// A follow-up takes the known versions into account, so their pins must still hide its copy.
-	if first := req.firstStampIn(o); first != 0 {
-		return min(o.LatestForgotten(), first-1)
+	// A write that creates no version, such as a TTL renewal, has none to hide.
+	return cmp.Or(date, causal.StampOf(m.now))
+}
+
+// earliestRecord returns the earliest timestamp with which any of the objects records op, or 0 if none does.
+func earliestRecord(op causal.OpID, objects ...*causal.Object) (earliest causal.Stamp) {
+	for _, o := range objects {
+		for _, stamp := range o.RecordedStamps(op) {
+			earliest = min(cmp.Or(earliest, stamp), stamp)
+		}
 	}
-	return o.LatestForgotten()
+	return earliest
 }
 
 // checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
@@ -166,7 +173,7 @@ func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
 			return nil, fmt.Errorf("%w: a later item of the batch may have missed this write to %q in bucket %q; repeat the key's last item",
 				request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 		}
-		o = o.HideVersions(req.opID)
+		o = o.HideVersions(req.opID, earliestRecord(opIDOf(later), o))
 	}
 	return o, nil
 }

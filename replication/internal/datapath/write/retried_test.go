@@ -20,7 +20,7 @@ type busyKey struct {
 func (k *busyKey) firstAttempt(value string) *mutation {
 	m := k.mutationOf(datapath.OpPut, value, request.WriteOptions{})
 	m.bucket.Policy = ring.PolicySiblings
-	m.level = formatlevel.ForgottenAttempts
+	m.level = formatlevel.ReplacedStamps
 	return m
 }
 
@@ -120,7 +120,7 @@ func TestRetry_CopyOfHiddenVersionStaysHidden(t *testing.T) {
 
 // The puts of a resent batch replace each other, however many they are, in an encoding that all members can decode.
 func TestRetry_ManyPutsLeaveOneValue(t *testing.T) {
-	for _, level := range []int{formatlevel.ForgottenAttempts - 1, formatlevel.ForgottenAttempts} {
+	for _, level := range []int{formatlevel.ReplacedStamps - 1, formatlevel.ReplacedStamps} {
 		k := &busyKey{t: t}
 		var current *causal.Object
 		for _, value := range "abcdefghijkl" {
@@ -132,8 +132,8 @@ func TestRetry_ManyPutsLeaveOneValue(t *testing.T) {
 		if len(current.Siblings) != 1 || liveValue(current) != "l" {
 			t.Errorf("level %d: the siblings are %+v, want only l", level, current.Siblings)
 		}
-		if got, want := current.Siblings[0].Forgotten != 0, level == formatlevel.ForgottenAttempts; got != want {
-			t.Errorf("level %d: the sibling uses the field Forgotten: %v, want %v", level, got, want)
+		if got, want := current.Siblings[0].Replaced != 0, level == formatlevel.ReplacedStamps; got != want {
+			t.Errorf("level %d: the sibling uses the field Replaced: %v, want %v", level, got, want)
 		}
 	}
 }
