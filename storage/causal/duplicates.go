@@ -210,15 +210,19 @@ func (o *Object) recordRemovals(before *Object) {
 }
 
 // joinedTombstone returns the tombstone for a join of two CRDT documents that leaves no entries. That happens when each
-// entry of either side was superseded on the other, or was removed there as a duplicate created by a retried write.
-func joinedTombstone(a, b *Object) (left []Sibling) {
-	for _, s := range slices.Concat(a.Siblings, b.Siblings) {
-		isUnseenByOneSide := !a.Context.Covers(s.Dot) || !b.Context.Covers(s.Dot)
-		if isUnseenByOneSide && (left == nil || s.Dot.Compare(left[0].Dot) > 0) {
-			left = []Sibling{{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true}}
-		}
+// entry of either side was removed on the other, itself or as a duplicate created by a retried write.
+//
+// The tombstone takes the place of the entry with the highest dot, so that further joins agree on it. Entries that one side
+// has not seen come first, because earlier releases choose among those alone.
+func joinedTombstone(a, b *Object) []Sibling {
+	entries := slices.Concat(a.Siblings, b.Siblings)
+	unseen := slices.DeleteFunc(slices.Clone(entries), func(s Sibling) bool { return a.Context.Covers(s.Dot) && b.Context.Covers(s.Dot) })
+	if len(unseen) > 0 {
+		entries = unseen
 	}
-	return left
+
+	s := slices.MaxFunc(entries, compareDots)
+	return []Sibling{{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true}}
 }
 
 // pathHash returns a hash of the JSON path of CRDT counter entry s, for use as a map key.
