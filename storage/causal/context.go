@@ -123,7 +123,7 @@ func (c Context) includesWithMarkers(e Context) bool {
 		for i < len(c.dots) && c.dots[i].Actor < d.Actor {
 			i++
 		}
-		if i == len(c.dots) || c.dots[i].Actor != d.Actor || c.dots[i].Counter < d.Counter {
+		if i == len(c.dots) || c.dots[i].Actor != d.Actor || joinCounters(c.dots[i].Counter, d.Counter) != c.dots[i].Counter {
 			return false
 		}
 	}
@@ -151,7 +151,7 @@ func (c Context) Join(e Context) Context {
 			joined.dots = append(joined.dots, b[0])
 			b = b[1:]
 		default:
-			joined.dots = append(joined.dots, Dot{a[0].Actor, max(a[0].Counter, b[0].Counter)})
+			joined.dots = append(joined.dots, Dot{a[0].Actor, joinCounters(a[0].Counter, b[0].Counter)})
 			a, b = a[1:], b[1:]
 		}
 	}

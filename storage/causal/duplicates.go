@@ -20,6 +20,15 @@ import (
 //
 // Join drops an entry that matches a marker. The entry's dot stays in the context, so the entry remains superseded
 // after the marker is trimmed.
+//
+// Whatever the dropped entry has replaced disappears with it, so markers keep the invariant of visibility.go, and have
+// its proof and its price:
+//
+//	A marker drops an entry only if it is dated after everything that the entry's write has replaced.
+//
+// A marker has only a millisecond, which must therefore be a later one. Three kinds of entry need no Sibling.Replaced, and
+// so never return. A counter is dropped only if all its increments have been removed. Every duplicate of a write with a
+// causal context is dated after all that the context covers. And a write that only adds fields replaces nothing.
 
 // The kinds of document entries that can have duplicates, stored as the sibling's content type. Package document
 // defines their encoding.
@@ -93,6 +102,12 @@ func (o *Object) removalMarkers(s *Sibling, wholeDocument bool) (dots []Dot) {
 
 func markerCounter(written Stamp) uint64 { return markerCounterBase | uint64(written>>logicalBits) }
 
+// joinCounters returns the higher of two counters. A marker's pin is merged apart from its date, because Join would not be
+// associative if a pinned marker could lower the date.
+func joinCounters(a, b uint64) uint64 {
+	return max(a&^markerPinned, b&^markerPinned) | (a|b)&markerPinned
+}
+
 // pinMarkers pins the markers of entries that were removed before their write was retried. A marker does not reveal its
 // operation, so they are selected by the millisecond in which they were written.
 func (c Context) pinMarkers(records []Operation) Context {
@@ -114,16 +129,25 @@ func countPinnedMarkers(dots []Dot) (n int) {
 	return n
 }
 
+// dropsEntry reports whether a removal marker makes CRDT entry s obsolete.
+func (c Context) dropsEntry(s *Sibling) bool {
+	if s.Replaced == 0 {
+		return c.hasRemovalMarker(s, markerCounterBase)
+	}
+	return c.hasRemovalMarker(s, markerCounter(s.Replaced)+1)
+}
+
 // hasRemovalMarker reports whether the context records the removal of a duplicate of CRDT entry s, that is, of the same
-// write as applied by another coordinator.
-func (c Context) hasRemovalMarker(s *Sibling) bool {
+// write as applied by another coordinator. Markers below minCounter do not count.
+func (c Context) hasRemovalMarker(s *Sibling, minCounter uint64) bool {
 	if s.Tombstone || s.Stripped {
 		return false
 	}
 
 	// An entry matches its own marker, or the one that deleting the whole document leaves for its operation.
+	counts := func(marker Actor) bool { return c.counterOf(marker)&^markerPinned >= minCounter }
 	has := func(op []byte, entry ...string) bool {
-		return c.Covers(Dot{markerActor(op, entry...), markerCounterBase}) || c.Covers(Dot{markerActor(op, entry[1:]...), markerCounterBase})
+		return counts(markerActor(op, entry...)) || counts(markerActor(op, entry[1:]...))
 	}
 
 	switch s.ContentType {
@@ -172,10 +196,10 @@ func decodeCounter(value []byte) (path string, ops [][]byte, rest int64) {
 	return path, ops, rest
 }
 
-// recordRemovals compares a JSON CRDT document with its given previous state, and records each removed entry in o's
+// recordRemovals compares a JSON CRDT document with its state before w, and records each removed entry in o's
 // version vector, so that a copy of the entry created by a retried write stays removed too. It also drops the entries
 // of o that match such a record. It does nothing for other kinds of object.
-func (o *Object) recordRemovals(before *Object) {
+func (o *Object) recordRemovals(before *Object, w *Write) {
 	if o.Policy != Merge || before == nil {
 		return
 	}
@@ -192,12 +216,18 @@ func (o *Object) recordRemovals(before *Object) {
 		added[s.pathHash()] = true
 	}
 
-	// Mark the entries that have disappeared. An increment replaces a counter's entry, but is not a removal.
+	// Mark the entries that have disappeared. An increment replaces a counter's entry and every write the expiry entry, but
+	// neither is a removal.
 	var markers []Dot
+	version := Sibling{Op: w.Op}
 	for s := range before.liveEntriesNotIn(o) {
-		if s.ContentType != Counter || !added[s.pathHash()] {
+		if s.ContentType != ExpiryEntry && (s.ContentType != Counter || !added[s.pathHash()]) {
 			markers = append(markers, o.removalMarkers(s, wholeDocument)...)
+			version.recordReplaced(s)
 		}
+	}
+	if w.RecordsReplaced && version.Replaced != 0 {
+		o.dateEntries(before, version.Replaced)
 	}
 	markers = slices.DeleteFunc(markers, func(d Dot) bool { return added[d.Actor] })
 
@@ -206,7 +236,18 @@ func (o *Object) recordRemovals(before *Object) {
 	markers = slices.CompactFunc(markers, func(d, e Dot) bool { return d.Actor == e.Actor })
 
 	o.Context = o.Context.Join(Context{dots: markers}).trimMarkers()
-	o.Siblings = slices.DeleteFunc(o.Siblings, func(s Sibling) bool { return o.Context.hasRemovalMarker(&s) })
+	o.Siblings = slices.DeleteFunc(o.Siblings, func(s Sibling) bool { return o.Context.dropsEntry(&s) })
+}
+
+// dateEntries sets Sibling.Replaced in the entries that a write has added to the given previous state. All of them get the
+// same date, because a write can replace entries with others at different paths.
+func (o *Object) dateEntries(before *Object, replaced Stamp) {
+	for s := range o.liveEntriesNotIn(before) {
+		// An entry that keeps the timestamp of its predecessor stands for that one, and has replaced nothing itself.
+		if (s.ContentType == Register || s.ContentType == Member) && s.Stamp > replaced {
+			s.Replaced = replaced
+		}
+	}
 }
 
 // joinedTombstone returns the tombstone for a join of two CRDT documents that leaves no entries. That happens when each

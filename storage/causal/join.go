@@ -113,7 +113,7 @@ func joinSiblings(a, b *Object) []Sibling {
 // supersedes reports whether sibling s, which o does not contain, is obsolete: o's version vector covers it or, in a
 // CRDT document, o has removed another coordinator's copy of the same write.
 func (o *Object) supersedes(s *Sibling) bool {
-	return o.Context.Covers(s.Dot) || o.Policy == Merge && o.Context.hasRemovalMarker(s)
+	return o.Context.Covers(s.Dot) || o.Policy == Merge && o.Context.dropsEntry(s)
 }
 
 // Renewed returns a copy of o that belongs to another generation (incarnation) of its bucket, under that generation's

@@ -59,6 +59,9 @@ func (o *Object) FindReplayRecord(op OpID) (_ Stamp, found bool) {
 
 // CountPins returns the number of pins, without the replay records.
 func (o *Object) CountPins() (count int) {
+	if o == nil {
+		return 0
+	}
 	for _, pin := range o.Pins {
 		if !isReplayRecord(pin) {
 			count++

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // Replace implements a put of a whole JSON object as a diff against what the client had read. An unchanged field keeps
@@ -43,7 +45,58 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 	// Entries that already have the requested expiry give it up if the document now stores it.
 	isNewExpiry := seen.latestExpiry() != requested
 	d.renewEntries(w, func(e *entry) bool { return isNewExpiry || e.Expiry == requested })
+
+	if w.RewritesUnchanged && w.stored != nil {
+		d.root.rewriteUnchanged(w)
+	}
 	return w.err
+}
+
+// rewriteUnchanged replaces the visible entries that a put has left in place with equal ones. An unreachable node may have
+// a duplicate of an earlier write that has removed them, and the put would lose these fields when that node returns.
+//
+// The new entries keep their expiries. Counters are left alone, because a new entry would count their increments twice.
+func (n *node) rewriteUnchanged(w *Writer) {
+	typ, _ := n.visibleType()
+	if typ == typeObject {
+		for _, sub := range n.children {
+			sub.rewriteUnchanged(w)
+		}
+	}
+	if n.hasMergeable(typeInteger) {
+		return
+	}
+
+	// The values that have lost a conflict go too, or the duplicate of one could win against the new entry.
+	var shown causal.Dot
+	if register := n.latestRegister(); register != nil && typeOf(register.json) == typ {
+		shown = register.Dot
+	}
+	n.dropEntries(func(e *entry) bool { return e.Dot != shown && (e.ContentType != kindMember || typ != typeArray) })
+
+	for i := range n.entries {
+		e := &n.entries[i]
+		isOfOtherWrite := [7]byte(e.Op[1:]) != [7]byte(w.Op[1:])
+		switch {
+		case !w.stored.Context.Covers(e.Dot): // the put has just added it
+		case typ == typeArray && isOfOtherWrite:
+			w.detachFromDuplicates(e)
+		default:
+			meta := e.Meta
+			*e = w.newEntry(*e)
+			e.Meta = meta
+		}
+	}
+}
+
+// detachFromDuplicates protects an entry of a set against the removal of its earlier duplicates. An entry of the put's own
+// would also undo a concurrent removal from the set. The new entry therefore remains one of the write that has added it,
+// and the marker of the present entry still drops it.
+func (w *Writer) detachFromDuplicates(e *entry) {
+	if w.stored.IsEntryPinned(shortOpID(e.Op)) {
+		e.Dot = w.newEntry(*e).Dot
+		e.Replaced = max(e.Replaced, causal.StampOf(e.Stamp.Time())-1)
+	}
 }
 
 // replaceObject replaces the JSON object at n with the given compact one. seen is the object at the same path in the

@@ -39,6 +39,7 @@ type mutation struct {
 	quotaErr       error // set if the bucket is full
 	isPastDeadline bool
 	mayHaveCopy    bool // see Outcome
+	isFollowUp     bool // the write is applied again, to replace missed versions
 	isFallback     bool // the current object is a hint
 	isFailover     bool // this node is not the key's first coordinator, which may have applied the write
 }
@@ -272,7 +273,11 @@ func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, s
 		writer.DefaultTTL = time.Duration(m.bucket.TTLMillis) * time.Millisecond
 	}
 
+	// Every duplicate of a write with a causal context is dated after all that it replaces.
 	version := m.newVersion(seen)
+	version.RecordsReplaced = version.RecordsReplaced && seen == nil
+	writer.RewritesUnchanged = version.RecordsReplaced && (m.mayHaveCopy || m.isFollowUp || current.CountPins() > 0)
+
 	change := func(d *document.Document) error { return d.Replace(req.value, writer) }
 	if req.update != nil {
 		version.Seen = nil // a partial update must not supersede other fields, even if the client's context covers them
