@@ -2,6 +2,7 @@ package request
 
 import (
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -18,6 +19,9 @@ type Attempt struct {
 	Delay time.Duration
 	// Successors are the later writes to the same key in a batch. The write is skipped if the key has any of them.
 	Successors []Successor
+	// Predecessors are the stored operation IDs of the earlier writes to that key. The write fails if it has been applied
+	// already, and one of them has been applied since.
+	Predecessors [][]byte
 }
 
 // Successor identifies a later write of a batch.
@@ -27,32 +31,41 @@ type Successor struct {
 	IsDelete   bool   `json:"delete,omitempty"`
 }
 
-// opHasher is an optional interface of BatchKeys, without which writes have no Successors.
+// opHasher is an optional interface of BatchKeys, without which writes have no Successors or Predecessors.
 type opHasher interface {
 	// StoredOpID returns the form in which objects record a write's operation ID, or nil if that is not known yet.
 	StoredOpID(opID, op string, value []byte) []byte
 }
 
-// successorsOf returns Attempt.Successors for each of one key's items, which are given by their indexes.
-func successorsOf(keys BatchKeys, items []Item, indexes []int) [][]Successor {
-	successors := make([][]Successor, len(indexes))
+// orderOf returns Attempt.Successors and Attempt.Predecessors for each of one key's items, which are given by their indexes.
+func orderOf(keys BatchKeys, items []Item, indexes []int) []Attempt {
+	attempts := make([]Attempt, len(indexes))
 	hasher, ok := keys.(opHasher)
-	if !ok {
-		return successors
+	if !ok || len(indexes) == 1 {
+		return attempts
 	}
 
-	// Go backwards, so that all lists are prefixes of one.
+	// All lists of one kind are prefixes of the longest.
+	var earlier [][]byte
+	ops := make([][]byte, len(indexes))
+	for n, i := range indexes {
+		attempts[n].Predecessors = earlier
+		ops[n] = items[i].storedOpID(hasher)
+		if ops[n] != nil {
+			earlier = append(earlier, ops[n])
+		}
+	}
+
 	var later []Successor
-	for n := len(indexes) - 1; n > 0; n-- {
-		item := &items[indexes[n]]
-		if op := item.storedOpID(hasher); op != nil {
+	for n, i := range slices.Backward(indexes) {
+		attempts[n].Successors = later
+		if item := &items[i]; ops[n] != nil {
 			// A condition may have held only because the earlier write was not applied.
 			isBlind := item.Write.Context == "" && item.Write.IfMatch == "" && item.Write.IfNoneMatch == ""
-			later = append(later, Successor{Op: op, Overwrites: item.Merge == "" && isBlind, IsDelete: item.Delete != ""})
+			later = append(later, Successor{Op: ops[n], Overwrites: item.Merge == "" && isBlind, IsDelete: item.Delete != ""})
 		}
-		successors[n-1] = later
 	}
-	return successors
+	return attempts
 }
 
 // storedOpID returns nil for an item that no other run of the batch can have recorded.

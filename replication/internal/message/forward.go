@@ -34,6 +34,8 @@ type Forward struct {
 	// MayHaveCopy means that an earlier attempt may have reached another coordinator. Older nodes ignore it and Successors.
 	MayHaveCopy bool                `json:"may_have_copy,omitempty"`
 	Successors  []request.Successor `json:"successors,omitempty"`
+	// Predecessors is request.Attempt.Predecessors. Older nodes ignore it.
+	Predecessors [][]byte `json:"predecessors,omitempty"`
 
 	// Start is when the write's first attempt was received, if it has Successors or may have a copy, or its bucket is linearizable.
 	Start causal.Stamp `json:"start,omitempty"`

@@ -51,7 +51,7 @@ func (f *Forward) Encode(e Encoding, body []byte) ([]byte, error) {
 	w := f.Write
 	isLinearizable := f.Start != 0 || f.IsRetry || f.Generation != 0
 	isPlainWrite := w != nil && f.Read == nil && len(w.Meta) == 0 && w.IfExpires == nil && !isLinearizable
-	concernsRetries := f.IsRepeatable || f.IsReplayable || f.MayHaveCopy || len(f.Successors) > 0
+	concernsRetries := f.IsRepeatable || f.IsReplayable || f.MayHaveCopy || len(f.Successors)+len(f.Predecessors) > 0
 	if e == JSON || !isPlainWrite || f.Attached != nil || f.RelayTo != 0 || concernsRetries {
 		return Pack(f, body)
 	}

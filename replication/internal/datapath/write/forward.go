@@ -17,7 +17,7 @@ func (w *Operation) ForwardHeader() message.Forward {
 	req, o := &w.req, &w.req.options
 	header := message.Forward{
 		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.needsDuplicateCheck, Trace: o.Trace,
-		IsReplayable: req.isReplayable, Successors: o.Attempt.Successors,
+		IsReplayable: req.isReplayable, Successors: o.Attempt.Successors, Predecessors: o.Attempt.Predecessors,
 		Write: &message.WriteOptions{
 			W: o.W, Strict: o.Strict, Unsynced: o.Unsynced, Context: o.Context, IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch,
 			ContentType: o.ContentType, Meta: o.Meta, Expiry: req.expiry, Return: o.Return, IfExpires: o.IfExpires,
@@ -62,7 +62,7 @@ func optionsOf(header *message.Forward) request.WriteOptions {
 		W: opts.W, Strict: opts.Strict, Unsynced: opts.Unsynced, Timeout: header.Timeout, Context: opts.Context,
 		IfMatch: opts.IfMatch, IfNoneMatch: opts.IfNoneMatch, ContentType: opts.ContentType, Meta: opts.Meta,
 		OpID: header.OpID, Return: opts.Return, Trace: header.Trace, IfExpires: opts.IfExpires,
-		Attempt: request.Attempt{Successors: header.Successors},
+		Attempt: request.Attempt{Successors: header.Successors, Predecessors: header.Predecessors},
 	}
 }
 

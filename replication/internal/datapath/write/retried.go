@@ -104,7 +104,7 @@ func (wp *Path) countEviction(before, after *causal.Object) {
 func (m *mutation) pinDate(stored *causal.Object) causal.Stamp {
 	date := earliestRecord(m.req.opID, stored, m.read, m.prior)
 	for _, later := range m.req.options.Attempt.Successors {
-		date = cmp.Or(date, earliestRecord(opIDOf(later), stored, m.read, m.prior))
+		date = cmp.Or(date, earliestRecord(opIDOf(later.Op), stored, m.read, m.prior))
 	}
 
 	// A write that creates no version, such as a TTL renewal, has none to hide.
@@ -129,7 +129,7 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	isOverwritten := false
 	var laterOps []causal.OpID
 	for _, later := range req.options.Attempt.Successors {
-		op := opIDOf(later)
+		op := opIDOf(later.Op)
 		if slices.ContainsFunc(copies, func(o *causal.Object) bool { return o.HasRecord(op) }) {
 			laterOps = append(laterOps, op)
 			isOverwritten = isOverwritten || later.Overwrites
@@ -160,20 +160,55 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	return true, nil
 }
 
+// checkPredecessors rejects an item of a batch that has been applied already, unless it still follows the earlier items. A
+// coordinator that has forgotten the batch applies those again, so that the key would end with an earlier item's value.
+func (m *mutation) checkPredecessors(stored *causal.Object) error {
+	req := m.req
+	if len(req.options.Attempt.Predecessors) == 0 {
+		return nil
+	}
+
+	// If only this node's stale copy remembers the item, an unreachable node may have applied the earlier ones again.
+	merged := causal.Join(causal.Join(stored, m.read), m.prior)
+	isForgotten := stored.HasRecord(req.opID) && !merged.HasRecord(req.opID)
+	if isForgotten || req.isOvertakenIn(merged) {
+		return fmt.Errorf("%w: an earlier item of the batch may have been applied again after this write to %q in bucket %q; read the key",
+			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
+	}
+	return nil
+}
+
+// isOvertakenIn reports whether o has a version of an earlier item that is dated after all those of this one. An item of
+// which o has no record was skipped for a later one, which makes this check itself.
+func (req *writeRequest) isOvertakenIn(o *causal.Object) bool {
+	records := versionRecords(o)
+	own := earliestRecord(req.opID, o)
+	for _, r := range records {
+		if isSameWrite(r.Op, req.opID) {
+			own = max(own, r.Stamp)
+		}
+	}
+
+	return own != 0 && slices.ContainsFunc(records, func(r causal.Operation) bool {
+		isOfPredecessor := func(op []byte) bool { return isSameWrite(r.Op, opIDOf(op)) }
+		return r.Stamp > own && slices.ContainsFunc(req.options.Attempt.Predecessors, isOfPredecessor)
+	})
+}
+
 // hideIfOverwritten hides the write's version if a later item of its batch was meant to replace it, but was applied
 // while that version was only on an unreachable node. Pins hide no entries of a document, so there the write fails
 // instead.
 func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
 	req := m.req
 	for _, later := range req.options.Attempt.Successors {
-		if !later.Overwrites || !o.HasRecord(opIDOf(later)) {
+		if !later.Overwrites || !o.HasRecord(opIDOf(later.Op)) {
 			continue
 		}
 		if hasDocuments(m.bucket) && m.mayBeMissedBy(later, o) {
 			return nil, fmt.Errorf("%w: a later item of the batch may have missed this write to %q in bucket %q; repeat the key's last item",
 				request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 		}
-		o = o.HideVersions(req.opID, earliestRecord(opIDOf(later), o))
+		o = o.HideVersions(req.opID, earliestRecord(opIDOf(later.Op), o))
 	}
 	return o, nil
 }
@@ -181,15 +216,15 @@ func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
 // mayBeMissedBy reports whether a document has entries of the write that a later item may not have seen. A put keeps the
 // entries of unchanged fields too, but it has seen all that its own coordinator has created.
 func (m *mutation) mayBeMissedBy(later request.Successor, o *causal.Object) bool {
-	record, hasVersion := o.Find(opIDOf(later))
+	record, hasVersion := o.Find(opIDOf(later.Op))
 	return slices.ContainsFunc(o.Live(m.now.UnixMilli()), func(s causal.Sibling) bool {
 		isForeign := hasVersion && s.Dot.Actor != record.Dot.Actor
 		return s.Op == m.req.opID && (later.IsDelete || isForeign)
 	})
 }
 
-func opIDOf(later request.Successor) (op causal.OpID) {
-	copy(op[:], later.Op)
+func opIDOf(stored []byte) (op causal.OpID) {
+	copy(op[:], stored)
 	return op
 }
 
