@@ -117,7 +117,7 @@ func TestFeed_PinHidesSibling(t *testing.T) {
 		expectSiblings(2)
 
 		stored := must.Get(p[0].store.Read(t.Context(), key))(t)
-		must.Get(p[2].replica.JoinLocal(t.Context(), key, stored.HideVersions(stored.Siblings[0].Op, stored.MaxStamp()), storage.KindJoin))(t)
+		must.Get(p[2].replica.JoinLocal(t.Context(), key, stored.HideAsReplaced(stored.Siblings[0].Op, stored.MaxStamp()), storage.KindJoin))(t)
 		expectSiblings(1)
 	})
 }

@@ -208,7 +208,7 @@ func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
 			return nil, fmt.Errorf("%w: a later item of the batch may have missed this write to %q in bucket %q; repeat the key's last item",
 				request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 		}
-		o = o.HideVersions(req.opID, earliestRecord(opIDOf(later.Op), o))
+		o = o.HideAsReplaced(req.opID, earliestRecord(opIDOf(later.Op), o))
 	}
 	return o, nil
 }
