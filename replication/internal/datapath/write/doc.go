@@ -12,7 +12,8 @@
 // The plan and the computation of the next object (mutation.go, proposal.go) are pure. The protocols share their I/O:
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
 // missed_versions.go makes a put replace what its coordinator had missed.
-// retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
+// retried.go has the rules for a write of which several copies may exist, which search_test.go checks in every
+// schedule. unit.go lets plain puts share
 // their messages, as voted_unit.go does for creates. quorum_group.go and register_group.go let the writes of a contended
 // key share a commit, and turns.go makes its optimistic updates read one after another.
 //
