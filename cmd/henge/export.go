@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -135,8 +134,8 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 		err = errors.Join(err, flat.finish(to))
 		l.Keys -= flat.skipped
 		if len(flat.omitted) > 0 {
-			a.warn(fmt.Sprintf("an import of this output would change the records, because --format %s omits: %s; to edit them and import them again, use --format export",
-				f.format, strings.Join(slices.Sorted(maps.Keys(flat.omitted)), ", ")))
+			a.warn(fmt.Sprintf("an import of this output would change the records, because --format %s omits %s; to edit them and import them again, use --format export",
+				f.format, humanize.List(slices.Sorted(maps.Keys(flat.omitted)))))
 		}
 		return flat, errors.Join(err, a.reportExport(cmd.Context(), &f.scanFlags, l))
 	}
