@@ -62,7 +62,7 @@ type jsonField struct {
 func (f jsonField) checkPath(path []string, kind string) error {
 	t := indirect(f.typ)
 	isTime := t == reflect.TypeFor[time.Time]()
-	isOpaque := t.Kind() == reflect.Interface || hasMarshaller(t)
+	isOpaque := t.Kind() == reflect.Interface || hasMarshaller(t) && t != reflect.TypeFor[json.Number]() // which has one since Go 1.27
 	isList := t.Kind() == reflect.Array || t.Kind() == reflect.Slice && !isBase64(t)
 	hasMembers := isList || t.Kind() == reflect.Map || t.Kind() == reflect.Struct && !isTime
 
