@@ -2,6 +2,7 @@ package write
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
@@ -134,6 +135,32 @@ func TestRetry_ManyPutsLeaveOneValue(t *testing.T) {
 		}
 		if got, want := current.Siblings[0].Replaced != 0, level == formatlevel.ReplacedStamps; got != want {
 			t.Errorf("level %d: the sibling uses the field Replaced: %v, want %v", level, got, want)
+		}
+	}
+}
+
+// A key has forgotten a batch, whose first item therefore replaces the later writes. A third attempt that finds the second
+// item, with or without that version, must not hide it, or the key would have no value.
+func TestRetry_LaterItemHidesNoNewerWrite(t *testing.T) {
+	for name, hasMerged := range map[string]bool{"skipped": false, "found": true} {
+		k := &busyKey{t: t}
+		firstItem := func() *mutation {
+			m := k.retry("x")
+			m.now = mutationTime.Add(time.Second)
+			m.req.options.Attempt.Successors = []request.Successor{{Op: k.retry("y").req.opID[:], Overwrites: true}}
+			return m
+		}
+
+		second := k.run(k.firstAttempt("y"), nil)
+		isolated := k.run(k.retry("y"), second)
+		current := k.run(firstItem(), k.evictOperations(second))
+		if hasMerged {
+			isolated = causal.Join(isolated, current)
+		}
+
+		merged := causal.Join(current, k.run(firstItem(), isolated))
+		if got := liveValue(withConcurrentDelete(merged, causal.Seen{})); got != "x" {
+			t.Errorf("%s: the value is %q, want x", name, got)
 		}
 	}
 }

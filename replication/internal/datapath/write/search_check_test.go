@@ -425,6 +425,8 @@ func (j *judge) explainReturn(write, later int8, i item) statespace.Verdict {
 	case isDuplicated && isDocument && c.op == datapath.OpPut && c.kept != 0:
 		return allowance("returned: only one version of a put has an entry for the field")
 	case isDocument:
+	case j.h.causes&overlapped != 0 && j.policy == ring.PolicyLWW:
+		return allowance("returned: the first run of a batch applies an item late, which wins by its timestamp")
 	case isDuplicated && j.h.isBusy():
 		return allowance("returned: the key has forgotten the version that was replaced")
 	case isDuplicated && j.countDuplicated() > 1:

@@ -66,13 +66,13 @@ var (
 	nearAndFar = []int{-200, -3, 3, 200}
 )
 
-var partitionScope = scope{name: "partition", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 1, kinds: kinds(plainPut)}
+var partitionScope = scope{name: "partition", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 1, kinds: kinds(plainPut), hasFollowUps: true}
 
 var retryScopes = []scope{
 	partitionScope,
 	{name: "merges", steps: 3, writes: 3, retried: 3, kinds: kinds(plainPut, contextPut, undatedPut, deleteValue),
 		hasFollowUps: true, hasAttachedVersions: true, hasPruning: true, wrongClocks: 1, offsets: farOff, checksJoin: true},
-	{name: "follow-ups", isQuick: true, steps: 4, writes: 3, retried: 2, kinds: kinds(plainPut), hasFollowUps: true},
+	{name: "follow-ups", steps: 4, writes: 3, retried: 2, kinds: kinds(plainPut), hasFollowUps: true},
 	{name: "five-steps", steps: 5, writes: 3, retried: 2, kinds: kinds(plainPut), hasFollowUps: true},
 	{name: "contexts", steps: 4, writes: 3, retried: 2, kinds: kinds(plainPut, contextPut), hasFollowUps: true, hasExpiry: true},
 	{name: "forgotten", isQuick: true, steps: 5, writes: 2, retried: 1, kinds: kinds(plainPut, putBurst)},
@@ -115,14 +115,16 @@ var documentScopes = []scope{
 	{name: "forgotten", quorums: majorities, steps: 4, writes: 3, retried: 1, kinds: kinds(setField, dropField, increment, updateBurst)},
 	{name: "nested", quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setObjectA, setObjectB, setScalar, patchNested, dropNested)},
 	{name: "clock", quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setField, dropField), wrongClocks: 1, offsets: nearAndFar},
-	{name: "one-millisecond", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setField, addLine, checkOut), sharesMillisecond: true},
+	{name: "one-millisecond", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setField), sharesMillisecond: true},
+	{name: "one-millisecond-cart", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 1, kinds: kinds(addLine, changeLine, checkOut), sharesMillisecond: true},
 }
 
 var batchScopes = []scope{
-	{name: "failovers", isQuick: true, quorums: majorities, steps: 4, writes: 2, retried: 2, resends: 1, kinds: kinds(batchOfPuts), hasFollowUps: true},
+	{name: "failovers", quorums: majorities, steps: 4, writes: 2, retried: 2, resends: 1, kinds: kinds(batchOfPuts), hasFollowUps: true},
 	{name: "concurrent", quorums: majorities, steps: 5, writes: 3, resends: 1, kinds: kinds(batchOfPuts, plainPut), hasFollowUps: true},
-	{name: "partition", quorums: sloppy, steps: 5, writes: 3, resends: 2, kinds: kinds(batchOfPuts, plainPut)},
+	{name: "partition", isQuick: true, quorums: sloppy, steps: 5, writes: 3, resends: 2, kinds: kinds(batchOfPuts, plainPut)},
 	{name: "forgotten", isQuick: true, quorums: majorities, steps: 5, writes: 3, resends: 1, kinds: kinds(batchOfPuts, putBurst)},
+	{name: "forgotten-lww", isQuick: true, policy: ring.PolicyLWW, quorums: majorities, steps: 5, writes: 3, resends: 1, kinds: kinds(batchOfPuts, putBurst)},
 	{name: "forgotten-partition", quorums: sloppy, steps: 5, writes: 3, resends: 2, kinds: kinds(batchOfPuts, putBurst)},
 	{name: "forgotten-twice", quorums: majorities, steps: 5, writes: 3, resends: 2, kinds: kinds(batchOfPuts, putBurst)},
 }
