@@ -11,6 +11,8 @@ import (
 	"time"
 )
 
+var errTimeNotString = errors.New(`a time must be a string such as "2026-01-02T15:04:05Z"`)
+
 // JSONError rewrites an encoding/json error in terms of JSON rather than Go types: where the problem is, what was found
 // and what was expected. It returns other errors unchanged.
 func JSONError(err error) error {
@@ -21,23 +23,26 @@ func JSONError(err error) error {
 		coded  base64.CorruptInputError
 	)
 
+	// Since Go 1.27, an UnmarshalTypeError also reports an invalid time or invalid base64, so those cases precede it.
 	switch {
 	case errors.As(err, &syntax):
 		return fmt.Errorf("not valid JSON at byte %d: %w", syntax.Offset, syntax)
+	case errors.As(err, &moment):
+		return fmt.Errorf("%q is not a time: want one such as \"2026-01-02T15:04:05Z\"", moment.Value)
+	case errors.As(err, &coded):
+		return errors.New("a field contains invalid base64")
+	case errors.As(err, &kind) && kind.Type == reflect.TypeFor[time.Time]():
+		return errTimeNotString
 	case errors.As(err, &kind):
 		if kind.Field == "" {
 			return fmt.Errorf("got %s, want %s", describeValue(kind.Value), describeType(kind.Type))
 		}
 		return fmt.Errorf("field %q: got %s, want %s", kind.Field, describeValue(kind.Value), describeType(kind.Type))
-	case errors.As(err, &moment):
-		return fmt.Errorf("%q is not a time: want one such as \"2026-01-02T15:04:05Z\"", moment.Value)
-	case errors.As(err, &coded):
-		return errors.New("a field contains invalid base64")
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("unexpected end of JSON")
 		// The remaining errors have no type of their own, and can be recognized only by their text.
 	case err != nil && strings.HasPrefix(err.Error(), "Time.UnmarshalJSON: "):
-		return errors.New("a time must be a string such as \"2026-01-02T15:04:05Z\"")
+		return errTimeNotString
 	case err != nil && strings.HasPrefix(err.Error(), "json: "):
 		return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 	}
