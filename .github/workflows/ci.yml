@@ -1,5 +1,5 @@
 # The job ci runs the same gate as a developer's machine; .ci/run installs the tools that it needs. The job platforms runs
-# README's test command on the other systems.
+# README's test command on the other systems, and with the newer Go release.
 name: CI
 
 on:
@@ -38,6 +38,10 @@ jobs:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest, ubuntu-24.04-arm]
+        go: [1.26.x]
+        include:
+          - os: ubuntu-24.04
+            go: 1.27.x
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:
@@ -46,5 +50,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: ${{ matrix.go }}
       - run: go test ./...
