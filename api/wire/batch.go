@@ -147,7 +147,13 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 	if len(raw) > 16*request.MaxMeta {
 		return fmt.Errorf("the metadata has %d bytes of JSON; want at most %d bytes of names and values", len(raw), request.MaxMeta)
 	}
-	return json.Unmarshal(raw, (*map[string]string)(m))
+
+	// Since Go 1.27, the decoder does not add the name of the field to the error of an Unmarshaler.
+	err := json.Unmarshal(raw, (*map[string]string)(m))
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		kind.Field = "meta"
+	}
+	return humanize.JSONError(err)
 }
 
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.

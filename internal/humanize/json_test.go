@@ -37,7 +37,10 @@ func TestJSONError_OmitsGoTypes(t *testing.T) {
 	} {
 		d := json.NewDecoder(strings.NewReader(text))
 		d.DisallowUnknownFields()
-		if got := JSONError(d.Decode(new(body))); got == nil || got.Error() != want {
+		got := JSONError(d.Decode(new(body)))
+
+		// Since Go 1.27, the path of a field includes array indexes.
+		if got == nil || strings.Replace(got.Error(), `"drop.0"`, `"drop"`, 1) != want {
 			t.Errorf("%s: %v\nwant %s", text, got, want)
 		}
 	}
