@@ -145,7 +145,7 @@ const embeddedMap = ""
 // hasEmbedOption reports whether encoding/json knows the tag option "embed", as it does since Go 1.27.
 var hasEmbedOption = sync.OnceValue(func() bool {
 	data, err := json.Marshal(struct {
-		Field struct{} `json:",embed"` //nolint:staticcheck // unknown to Go 1.26
+		Field struct{} `json:",embed"`
 	}{})
 	return err == nil && string(data) == "{}"
 })

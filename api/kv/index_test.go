@@ -101,11 +101,11 @@ func TestEnsureIndex_EmbedOption(t *testing.T) {
 	type address struct{ City string }
 	type customer struct {
 		Age     int
-		Address address           `json:",embed"` //nolint:staticcheck // unknown to Go 1.26
-		Labels  map[string]string `json:",embed"` //nolint:staticcheck // likewise
+		Address address           `json:",embed"`
+		Labels  map[string]string `json:",embed"`
 	}
 	type shop struct {
-		Address *address `json:",embed"` //nolint:staticcheck // likewise
+		Address *address `json:",embed"`
 	}
 	isEmbedded := string(must.Get(json.Marshal(shop{&address{}}))(t)) == `{"City":""}`
 	check := func(field string, err error, isValid bool) {
