@@ -90,7 +90,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 		c.Enabled[withFlapping] = true
 		c.Speedup = 0.3 // most requests come in bursts
 		maps.Copy(chances, flappingChances)
-		cluster = shape{nodes: draw.Pick(r, 3, 3, 4, 5, 5), replicas: 3}
+		cluster = shape{nodes: cmp.Or(cluster.nodes, draw.Pick(r, 3, 3, 4, 5, 5)), replicas: 3}
 	}
 	for name, chance := range chances {
 		c.Enabled[name] = draw.NewRand(seed, name).Float64() < chance

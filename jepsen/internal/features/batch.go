@@ -58,14 +58,17 @@ func sendPutBatch(c *session) {
 }
 
 // sendMixedBatch also uses another key than the session's, which may never have been written.
-func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(c.key, c.keyName(c.r.IntN(c.Keys)))) }
+func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(2, c.key, c.keyName(c.r.IntN(c.Keys)))) }
 
-func sendKeyBatch(c *session) { c.sendItems(c.drawBatch(c.key)) }
+func sendKeyBatch(c *session) { c.sendItems(c.drawBatch(2, c.key)) }
+
+// sendLongBatch usually has more writes than their key remembers, so that its last items evict the records of the first.
+func sendLongBatch(c *session) { c.sendItems(c.drawBatch(model.RecentOperations+3, c.key)) }
 
 // sendItems sends a batch, and retries while an outcome is unknown: either all of it, or only the items that have failed.
 func (c *session) sendItems(items []henge.Item, ops []*model.Operation) {
 	ctx := c.throughProxy(c.ctx, ops...)
-	resendsAll := c.r.IntN(2) == 0
+	resendsAll := c.r.IntN(2) == 0 || c.beforeRetry != nil
 
 	pending := ops
 	values := make(map[*model.Operation]henge.Value)
@@ -113,9 +116,9 @@ func canResend(err error) bool {
 }
 
 // drawBatch draws gets, puts, conditional puts and deletes in any order, and records their invocations.
-func (c *session) drawBatch(keys ...string) (items []henge.Item, ops []*model.Operation) {
+func (c *session) drawBatch(minItems int, keys ...string) (items []henge.Item, ops []*model.Operation) {
 	previous := make(map[string]*model.Operation)
-	for range 2 + c.r.IntN(5) {
+	for range minItems + c.r.IntN(5) {
 		var item henge.Item
 		var o *model.Operation
 		switch key := draw.Pick(c.r, keys...); c.r.IntN(5) {

@@ -58,6 +58,7 @@ func sendDocumentBatch(c *session) {
 	var ops []*model.Operation
 	for range 2 + c.r.IntN(3) {
 		o, edits := c.startUpdate()
+		o.EditsLabel = true
 		edits = append(edits, draw.Pick(c.r, henge.Set("label", "text"), henge.Inc("label", 1)))
 		items = append(items, henge.Item{Merge: c.key, Edits: edits, Write: henge.WriteOptions{OpID: o.ID}})
 		ops = append(ops, o)

@@ -28,6 +28,7 @@ func All() []Feature {
 		{Name: "updates", Chance: 0.5, sweeps: 3, act: update},
 		{Name: "renewals", Chance: 0.6, sweeps: 2, act: renew},
 		{Name: Sequences, Chance: 0.3, sweeps: 1, act: runSequence},
+		{Name: OverlappingWrites, Chance: 0.3, act: overlapWrites},
 		{Name: "hot keys", Chance: 0.25, act: crowdKey},
 		{Name: "batches", Chance: 0.4, sweeps: 1, act: sendBatch},
 		{Name: "scans", Chance: 0.3, act: scan},

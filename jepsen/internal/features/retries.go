@@ -44,10 +44,16 @@ func (c *session) sendWrite(ctx context.Context, o *model.Operation, options hen
 func isUnknown(o *model.Operation) bool { return o.Outcome == history.Info }
 
 // retry calls attempt until it returns false or has had the session's attempts, and moves to another node in between.
+// If the session has beforeRetry, it runs that after the first attempt, and then retries as if the response had been lost.
 func (c *session) retry(attempt func() (isUnknown bool)) {
-	for n := 1; attempt() && n < c.maxAttempts; n++ {
+	for n := 1; (attempt() || c.beforeRetry != nil) && n < c.maxAttempts; n++ {
 		c.pause(draw.Between(c.r, 0, time.Duration(n*n)*100*time.Millisecond))
 		c.node = c.DrawNode(c.r)
+
+		if c.beforeRetry != nil {
+			c.beforeRetry()
+			c.beforeRetry = nil
+		}
 	}
 }
 

@@ -28,19 +28,23 @@ const slowWrite = 100 * time.Millisecond
 // StartSequences starts sequences within the given time, half of them at one node. Most use a key for which
 // isCoordinator reports that node to be the coordinator, because a fault of another replica rarely causes a retry.
 func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration, isCoordinator func(bucket, key string) bool) {
-	f := Feature{Name: Sequences, act: func(c *session) {
-		c.prefersKey = isCoordinator
-		runSequence(c)
-	}}
-	for range burstSize {
+	preferring := func(name string, act func(*session)) Feature {
+		return Feature{Name: name, act: func(c *session) {
+			c.prefersKey = isCoordinator
+			act(c)
+		}}
+	}
+
+	for i := range burstSize {
+		f := preferring(Sequences, runSequence)
+		if w.Enabled[OverlappingWrites] && (i < burstSize/4 || !w.Enabled[Sequences]) {
+			f = preferring(OverlappingWrites, overlapWrites)
+		}
 		w.startActionAfter(draw.Between(r, 0, within), r, f, draw.Pick(r, node, w.DrawNode(r)), w.drawBucket(r), "")
 	}
 
 	if w.Enabled[SequentialDocuments] {
-		f := Feature{Name: SequentialDocuments, act: func(c *session) {
-			c.prefersKey = isCoordinator
-			editSequentially(c)
-		}}
+		f := preferring(SequentialDocuments, editSequentially)
 		w.startActionAfter(draw.Between(r, 0, within), r, f, node, model.BasketBucket, "")
 	}
 }

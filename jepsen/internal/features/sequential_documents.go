@@ -81,7 +81,9 @@ func (c *session) writeOnceRecovered() bool {
 			}
 		}
 
-		if o := c.writeBasket(); o != nil && o.Outcome != history.Fail {
+		n := 1 + c.r.Int64N(99)
+		kind := draw.Pick(c.r, "inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete")
+		if o := c.writeBasket(kind, n); o != nil && o.Outcome != history.Fail {
 			return o.IsOK()
 		}
 		if !c.think(draw.Between(c.r, 0, 2*retryInterval)) {
@@ -91,17 +93,17 @@ func (c *session) writeOnceRecovered() bool {
 	return false
 }
 
-// writeBasket sends a random write. It returns nil if it could not.
-func (c *session) writeBasket() *model.Operation {
+// writeBasket sends a write of the given kind, with the number n. It returns nil if it could not.
+func (c *session) writeBasket(kind string, n int64) *model.Operation {
 	type leaves = map[string]int64
-	n, name := 1+c.r.Int64N(99), draw.Pick(c.r, "a", "b")
+	name := draw.Pick(c.r, "a", "b")
 	merge := func(want model.DocumentEdit, edit henge.Edit) *model.Operation {
 		return c.sendEdit(want, henge.WriteOptions{}, func(ctx context.Context, b kv.ExtendedBucket, o henge.WriteOptions) (henge.Receipt, error) {
 			return b.MergeWith(ctx, c.key, o, edit)
 		})
 	}
 
-	switch draw.Pick(c.r, "inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete") {
+	switch kind {
 	case "inc":
 		return merge(model.DocumentEdit{Increments: leaves{"eggs": n}}, henge.Inc("eggs", n))
 	case "set":
@@ -118,6 +120,8 @@ func (c *session) writeBasket() *model.Operation {
 		return merge(model.DocumentEdit{Drops: []string{"tags/" + name}}, henge.Remove("tags", name))
 	case "put":
 		return c.putBasket(basket{Eggs: &n}, henge.WriteOptions{})
+	case "put object":
+		return c.putBasket(basket{To: leaves{name: n}}, henge.WriteOptions{})
 	case "update":
 		return c.updateBasket(n)
 	}

@@ -39,6 +39,7 @@ type session struct {
 
 	prefersKey   func(bucket, key string) bool // see newKey; may be nil
 	hasFewWrites bool                          // the key remembers every operation of the run
+	beforeRetry  func()                        // see retry; may be nil
 
 	last  *model.Operation            // the latest get or put
 	reads map[string][]model.Version  // by key: what the latest read returned

@@ -75,6 +75,7 @@ type Operation struct {
 	EditsField  bool            // an update of a hash that leaves its counter unchanged
 	Removes     string          // the element that an update removes from its document
 	RemovesMany bool            // an update that removes more entries than a document remembers
+	EditsLabel  bool            // an update that also sets or increments a field which other updates of its document share
 	Fields      map[string]bool // the expiring fields of a document that a read returned
 	Edit        *DocumentEdit   // what a write does to a document in BasketBucket
 	HeldTo      time.Duration   // when the holder of a lock stopped relying on it

@@ -12,12 +12,15 @@ const (
 	SiblingsBucket = "orders~owner"
 	LWWBucket      = "sessions~owner"
 	DocumentBucket = "carts~owner"
-	BasketBucket   = "baskets" // documents that have one client each, and the default TTL LongTTL
+	BasketBucket   = "baskets" // documents whose writes have a DocumentEdit; its default TTL is LongTTL
 	CounterBucket  = "counters"
 	LockBucket     = "locks"
 	QuotaBucket    = "cache"
 	RegisterBucket = "stock~owner" // always linearizable, and created during the run
 )
+
+// OverlapPrefix begins the keys in BasketBucket that have several clients. Each of the others has one.
+const OverlapPrefix = "overlap-"
 
 // SharedBuckets have plain keys, which most features share.
 var SharedBuckets = []string{SiblingsBucket, LWWBucket}
