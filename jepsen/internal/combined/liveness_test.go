@@ -41,7 +41,7 @@ func TestSimulation_Liveness(t *testing.T) {
 		forced[withCallers] = true
 		forced[withBusyKey] = true
 
-		faults := []string{"oneway", "slowdisk", "power"}
+		faults := []string{"isolation", "slowdisk", "power", "oneway"}
 		fault := faults[seed%uint64(len(faults))]
 		forced[withDistance] = fault == "oneway"
 

@@ -157,9 +157,8 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"batch resent in a partition":    {SiblingsBucket, createdAfterPut(2), []evidence.Fault{split}, repeatedBatch},
 		"batch resent without a fault":   {SiblingsBucket, createdAfterPut(2), nil, ""},
 		"batch sent once":                {SiblingsBucket, createdAfterPut(1), []evidence.Fault{split}, ""},
-		"repeat after a stale read":      {SiblingsBucket, otherCopy("x-10", sloppy, 1), []evidence.Fault{split}, missedSibling},
-		"repeat at level 8":              {SiblingsBucket, otherCopy("x-10", sloppy, 1), []evidence.Fault{split}, ""},
-		"forgotten repeat at level 8":    {SiblingsBucket, otherCopy("x-10", sloppy, 8), []evidence.Fault{split}, ""},
+		"repeat after a stale read":      {SiblingsBucket, otherCopy("x-10", sloppy, 1), []evidence.Fault{split}, ""},
+		"forgotten repeat":               {SiblingsBucket, otherCopy("x-10", sloppy, 8), []evidence.Fault{split}, ""},
 		"repeat after a strict read":     {SiblingsBucket, otherCopy("x-10", StrongQuorums, 1), []evidence.Fault{split}, ""},
 		"repeat without a fault":         {SiblingsBucket, otherCopy("x-10", sloppy, 1), nil, ""},
 		"version before the repeat":      {SiblingsBucket, otherCopy("x-1", sloppy, 1), []evidence.Fault{split}, ""},
@@ -184,9 +183,6 @@ func TestAllowances_AreNarrow(t *testing.T) {
 			}
 
 			m := New(&r, Options{Nodes: 5, Replicas: 3, Grace: grace, Faults: tc.faults})
-			if !strings.HasSuffix(name, "at level 8") {
-				m.LevelRaised = Never
-			}
 			_, report := m.Check(nil)
 			if (report.Valid() == checker.Invalid) != (tc.want == "") {
 				t.Errorf("the verdict is %s:\n%v", report.Valid(), report)
@@ -200,7 +196,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 
 func TestAllowances_CiteManual(t *testing.T) {
 	var page string
-	for _, name := range []string{"limits.md", "consistency.md", "buckets.md", "changes.md", "protocol.md"} {
+	for _, name := range []string{"limits.md", "consistency.md", "buckets.md", "changes.md", "documents.md", "protocol.md"} {
 		page += string(must.Get(os.ReadFile("../../../docs/" + name))(t))
 	}
 

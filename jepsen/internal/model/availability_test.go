@@ -168,7 +168,9 @@ func TestLiveness_WriteConflict(t *testing.T) {
 		"conditional put":              {Operation{F: history.Put, IsConditional: true}, nil, 101, unknownWinner},
 		"late conditional put":         {Operation{F: history.Put, IsConditional: true}, nil, 106, ""},
 		"increment during a fault":     {Operation{F: history.Update}, crash, 101, unknownWinner},
-		"linearizable during a fault":  {Operation{F: history.Put, IsOnRegister: true}, crash, 101, unknownWinner},
+		"linearizable during a fault":  {Operation{F: history.Put, IsOnRegister: true}, crash, 104, ""},
+		"linearizable without quorum":  {Operation{F: history.Put, IsOnRegister: true}, append(crash[:1:1], lasting("kill", 0, "n2")), 104, ""},
+		"linearizable, wrong clock":    {Operation{F: history.Put, IsOnRegister: true}, clockFault(90, 200, 20), 101, unknownWinner},
 		"linearizable without a fault": {Operation{F: history.Put, IsOnRegister: true, IsConditional: true}, nil, 101, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

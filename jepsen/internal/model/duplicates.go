@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
 )
 
 // This file decides when a key recognizes the second copy of a write, and when it may keep that as a sibling.
@@ -72,26 +73,49 @@ func (m *Model) mayForgetCopy(k *keyHistory, replaced, w *Operation) bool {
 	return m.allows(unseenRetry) && keepsCopies && isEvicted && m.mayBeSentTwice(replaced) && mayLackPin
 }
 
-// isUnseenRepeat reports whether v is a coordinator's repeat of a put, and w has its context from a stale read that
-// returned the first version during a fault.
-func (m *Model) isUnseenRepeat(k *keyHistory, w *Operation, v Version) bool {
-	isFirst := func(seen Version) bool {
-		return seen.ID == v.ID && slices.ContainsFunc(w.Seen, func(s Version) bool { return s.Dot == seen.Dot }) && precedes(seen.Dot, v.Dot)
-	}
-	mayBeUnlinked := k.bucket == SiblingsBucket && k.byID[v.ID].Began < m.LevelRaised
-	return mayBeUnlinked && m.allows(missedSibling) && slices.ContainsFunc(k.reads, func(read *Operation) bool {
-		mayBeStale := !mustSee(read, k.byID[v.ID]) && !m.isStable(read.Began, read.Ended)
-		return mayBeStale && read.Ended <= w.Began && slices.ContainsFunc(read.Shown, isFirst)
+// mayReplaceNewerWrite reports whether one version of a write may have replaced another write that is not older than a
+// second version. That takes a fault, without which a key has one coordinator, and a write that overlaps this one in time
+// or by its timestamps. It is not a later item of the same batch, which an earlier one must never replace.
+func (m *Model) mayReplaceNewerWrite(k *keyHistory, w *Operation) bool {
+	return m.mayBeSentTwice(w) && slices.ContainsFunc(k.all, func(other *Operation) bool {
+		isNewer := other.Began <= w.latestEffect && other.latestStamp >= w.earliestStamp
+		if other == w || !isNewer || !other.MayHaveEffect() || other.follows(w) {
+			return false
+		}
+		return w.canReplace(other) && !m.isStable(min(w.Began, other.Began), w.latestEffect)
 	})
 }
 
-// hasSeenOriginal reports whether v is a coordinator's copy of a put whose first version w has replaced. From format level
-// 8 that hides the copy, even before the put is acknowledged. The same coordinator creates an unrelated second version only
-// if it has forgotten the first, and concurrent writes can take two of its records each.
+// canReplace reports whether o replaces a value or an entry of the other operation if its coordinator has that. A causal
+// context does not count, because every version of its write is dated after all that it covers.
+func (o *Operation) canReplace(other *Operation) bool {
+	switch {
+	case o.HasContext, other.F == history.Get:
+		return false
+	case o.Edit != nil:
+		return slices.ContainsFunc(other.Edit.paths(), o.Edit.replaces)
+	}
+	return o.isWrite() || o.Removes == other.ID || o.EditsLabel && other.EditsLabel
+}
+
+// mayReturn reports whether a value or an entry of a write may be visible although a later write has replaced it. The
+// key keeps a duplicate that has replaced a newer write, because that write would otherwise be lost without a successor.
+func (m *Model) mayReturn(k *keyHistory, w *Operation) bool {
+	return m.mayReplaceNewerWrite(k, w) && m.allows(returnedCopy)
+}
+
+// mayBeHidden reports whether such a duplicate may be hidden regardless, because it predates format level 9.
+func (m *Model) mayBeHidden(k *keyHistory, w *Operation) bool {
+	return w.Began < m.LevelRaised && k.bucket != LWWBucket && k.bucket != RegisterBucket && m.mayReplaceNewerWrite(k, w) && m.allows(hiddenCopy)
+}
+
+// hasSeenOriginal reports whether v is a coordinator's copy of a put whose first version w has replaced. That hides the
+// copy, even before the put is acknowledged. The same coordinator creates an unrelated second version only if it has
+// forgotten the first, and concurrent writes can take two of its records each.
 func (m *Model) hasSeenOriginal(k *keyHistory, w *Operation, v Version) bool {
 	put := k.byID[v.ID]
 	isOriginal := func(seen Version) bool { return seen.ID == v.ID && precedes(seen.Dot, v.Dot) }
-	if k.bucket != SiblingsBucket || put.Began < m.LevelRaised || !slices.ContainsFunc(w.Seen, isOriginal) {
+	if k.bucket != SiblingsBucket || !slices.ContainsFunc(w.Seen, isOriginal) {
 		return false
 	}
 

@@ -120,8 +120,13 @@ func (m *Model) mayLoseRace(a attempt) bool {
 	}
 	hasRival := o.hasCondition() && slices.ContainsFunc(a.key.all, isRival)
 
-	// After a fault, the rival may be an earlier attempt of the same write.
-	if a.hasError(request.ErrWriteConflict) {
+	switch {
+	case !a.hasError(request.ErrWriteConflict):
+	case a.key.mayBeReordered(o) && (a.Began > o.Began || m.isDisturbed(o.Began, a.Ended, isAnyFault)):
+		return true
+	case o.isLinearizable:
+		return m.mayForgetOutcome(a.Ended-o.Began, a.Ended, a.key.countWrites(o))
+	default: // after a fault, the rival may be an earlier attempt of the same write
 		return hasRival || m.isDisturbed(o.Began, a.Ended, isAnyFault)
 	}
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
@@ -80,12 +81,29 @@ func (m *Model) checkLost(k *keyHistory, result *checker.Result) {
 			}
 			result.Stats["required"]++
 			m.countJudged(result, read)
-			if !explained[w] {
+			if !explained[w] || m.isUndoneByBatch(k, read, w) {
 				report(result, fmt.Sprintf("%v returned %v, and nothing can have replaced %v", read, idsOf(read.Shown), w), w, read)
 				break
 			}
 		}
 	}
+}
+
+// isUndoneByBatch reports whether only earlier items of its own batch explain that a read lacks a put. It does not matter
+// whether they have replaced the put itself, or concurrent writes that had replaced it.
+func (m *Model) isUndoneByBatch(k *keyHistory, read, put *Operation) bool {
+	rest := *read
+	rest.Shown = slices.DeleteFunc(slices.Clone(read.Shown), func(v Version) bool {
+		item := k.byID[v.ID]
+		return put.follows(item) && isSettledBefore(item, put)
+	})
+	if len(rest.Shown) == len(read.Shown) || m.explain(k, &rest)[put] {
+		return false
+	}
+
+	// A node that has forgotten the earlier item applies it again, and a fault can keep the later item from finding that.
+	mayBeForgotten := k.countWrites(put) > RecentOperations && !m.isStable(put.Began, put.Ended)
+	return !mayBeForgotten || !m.allows(forgottenItem)
 }
 
 func idsOf(versions []Version) []string {
@@ -99,8 +117,12 @@ func idsOf(versions []Version) []string {
 
 // explain returns the writes that are consistent with a read: those that it returned, those that may be invisible, and
 // those that one of these may have replaced.
+//
+// Timestamps fall along a chain of replaced siblings, even if it passes through a write that has several versions. If y
+// has replaced x, and x has replaced z, then y explains the absence of z only if z may be older than y.
 func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 	explained := make(map[*Operation]bool)
+	bounds := make(map[*Operation]time.Duration) // of the timestamps that a write may have replaced
 	var queue []*Operation
 	for _, w := range k.writes {
 		mayBeVisible := w.MayHaveEffect() || m.mayShowProposal(read, w)
@@ -110,9 +132,10 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 
 		isDropped := slices.ContainsFunc(k.drops, func(d *Operation) bool { return w.Began <= d.Ended && d.Began <= read.Ended })
 		isDelete := w.F == history.Delete && (w.IsOK() || m.allows(unknownOutcome))
-		isInvisible := isDelete || isDropped || m.mayHaveExpired(k, w, read)
+		isInvisible := isDelete || isDropped || m.mayHaveExpired(k, w, read) || m.mayBeHidden(k, w)
 		if hasID(read.Shown, w.ID) || isInvisible {
 			explained[w] = true
+			bounds[w] = w.latestStamp
 			queue = append(queue, w)
 		}
 	}
@@ -120,12 +143,15 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 	for ; len(queue) > 0; queue = queue[1:] {
 		newer := queue[0]
 		for _, w := range k.writes {
+			bound := min(bounds[newer], w.latestStamp)
+			mayBeOlder := w.earliestStamp <= bounds[newer] && !isSettledBefore(newer, w)
 			switch {
-			case explained[w]:
+			case explained[w] && (k.bucket != SiblingsBucket || bound <= bounds[w]):
 			case k.bucket != SiblingsBucket:
 				explained[w] = m.mayBeNewer(newer, w) // timestamps are totally ordered, so chains add nothing
-			case hasID(newer.Seen, w.ID) || newer.IsBlind && !isSettledBefore(newer, w) && !m.isPinnedBefore(k, newer, w):
+			case hasID(newer.Seen, w.ID) || newer.IsBlind && mayBeOlder && !m.isPinnedBefore(k, newer, w):
 				explained[w] = true
+				bounds[w] = bound
 				if w.MayHaveEffect() {
 					queue = append(queue, w)
 				}
@@ -178,12 +204,15 @@ func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
 // replaces reports whether a write has certainly replaced a version.
 func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	put := k.byID[v.ID]
+	if k.bucket == SiblingsBucket && m.mayReturn(k, put) {
+		return m.hasSeen(k, w, v)
+	}
 	isSettled := put.IsOK() && isSettledBefore(put, w)
 
 	// Once a put has been acknowledged, whoever replaces one of its copies replaces all. In an lww bucket that follows
 	// from the timestamps, which are compared below.
 	hasSeenPut := isSettled && hasID(w.Seen, v.ID) && (k.bucket == SiblingsBucket || w.isLinearizable)
-	replacesAll := hasSeenPut && !m.mayForgetCopy(k, put, w) && !m.isUnseenRepeat(k, w, v)
+	replacesAll := hasSeenPut && !m.mayForgetCopy(k, put, w)
 	if replacesAll || m.hasSeen(k, w, v) || m.hasSeenOriginal(k, w, v) {
 		return true
 	}
@@ -283,15 +312,9 @@ func (m *Model) haveSameCondition(k *keyHistory, a, b *Operation) bool {
 	return !mayBeGone(a, b) && !mayBeGone(b, a)
 }
 
-// mayOutliveOriginal reports whether reads may show a second version of a put although its first has been replaced. That
-// takes an attempt that was applied after its call had ended or, below format level 8, a repeat that a delete has missed.
+// mayOutliveOriginal reports whether reads may show a second version of a put only because they never hide all siblings.
+// From format level 9, every chain of replaced versions ends at a sibling that is visible in its own right.
 func (m *Model) mayOutliveOriginal(k *keyHistory, put *Operation) bool {
-	if put.latestEffect > put.Ended {
-		return true
-	}
-
-	isRacingDelete := func(d *Operation) bool {
-		return d.F == history.Delete && d.Began <= put.Ended && put.Began <= d.latestEffect
-	}
-	return put.Began < m.LevelRaised && slices.ContainsFunc(k.writes, isRacingDelete) && m.allows(missedSibling)
+	isAppliedLate := put.Began < m.LevelRaised && put.latestEffect > put.Ended
+	return isAppliedLate || m.mayBeHidden(k, put)
 }

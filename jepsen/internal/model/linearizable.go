@@ -8,15 +8,18 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // MaxResolveAttempts is the number of attempts after which the outcome of a linearizable write must be known.
 const MaxResolveAttempts = 5
 
 // checkDefinite checks that a write to a linearizable bucket has a known outcome: at once if there is no fault, and
-// after retries while a minority of its replicas is killed.
-func (m *Model) checkDefinite(result *checker.Result) {
-	for _, o := range m.ops {
+// after retries while a minority of its replicas is killed. Under any faults, it reports a conflict only once its key may
+// have forgotten it.
+func (m *Model) checkDefinite(k *keyHistory, result *checker.Result) {
+	for _, o := range k.all {
 		if !o.isLinearizable || o.F == history.Get || !o.isStrong {
 			continue
 		}
@@ -24,7 +27,8 @@ func (m *Model) checkDefinite(result *checker.Result) {
 			m.countExempt(result, sharedHost, o)
 			continue
 		}
-		if o.HasProxyFault {
+		isConflict := o.Code == request.CodeOf(request.ErrWriteConflict)
+		if o.HasProxyFault && !isConflict {
 			m.countExempt(result, clientFault, o)
 			continue
 		}
@@ -37,16 +41,48 @@ func (m *Model) checkDefinite(result *checker.Result) {
 		toleratesKill := min(m.Nodes, slices.Min(m.factorsDuring(o))) >= 3
 		isOtherThanKill := func(f evidence.Fault) bool { return f.Kind != "kill" || !toleratesKill }
 		isRetried := o.Attempts >= MaxResolveAttempts && !m.isDisturbed(o.Began, o.Ended, isOtherThanKill)
-		if !isRetried && m.isDisturbed(o.Began, o.Ended, isAnyFault) {
+		isExempt := !isRetried && m.isDisturbed(o.Began, o.Ended, isAnyFault)
+		if isConflict {
+			isExempt = m.mayForgetOutcome(o.Ended-o.Began, o.Ended, k.countWrites(o)) || k.mayBeReordered(o)
+		}
+		if isExempt {
 			m.countExempt(result, unknownOutcome, o)
 			continue
 		}
 
 		m.countJudged(result, o)
 		if o.Outcome == history.Info {
-			report(result, fmt.Sprintf("%v has an unknown outcome although a majority was reachable: %s", o, o.Detail), o)
+			report(result, fmt.Sprintf("%v has an unknown outcome although it could be resolved: %s", o, o.Detail), o)
 		}
 	}
+}
+
+// mayForgetOutcome reports whether a linearizable key may have forgotten a write that has the given age at the given time,
+// and so fail its retry with write_conflict. writes is how many the key has had meanwhile.
+func (m *Model) mayForgetOutcome(age, at time.Duration, writes int) bool {
+	// One clock dates the write, and another judges its age. An eviction by a wrong clock outlasts that fault.
+	clockError := 2 * m.clockError(at-age-causal.HistoryWindow, at)
+	return age+clockError >= causal.HistoryWindow || writes >= causal.MaxHistory
+}
+
+// countWrites returns how many writes of the key may have taken effect during an operation.
+func (k *keyHistory) countWrites(during *Operation) (count int) {
+	for _, o := range k.all {
+		if o.F != history.Get && o.Began <= during.Ended && during.Began <= o.latestEffect {
+			count++
+		}
+	}
+	return count
+}
+
+// mayBeReordered reports whether o is one of several items for its key in a batch that may have run twice. The second run
+// reports a conflict if it cannot tell that they have taken effect in their order.
+func (k *keyHistory) mayBeReordered(o *Operation) bool {
+	mayHaveRunTwice := o.Attempts > 1 || o.IsReplayed || o.Node == AnyNode
+	return mayHaveRunTwice && slices.ContainsFunc(k.all, func(item *Operation) bool {
+		isInBatch := item.follows(o) || o.follows(item) || o.EditsLabel && item.EditsLabel && item.Began == o.Began
+		return isInBatch && item != o && item.F != history.Get
+	})
 }
 
 // markLinearizable selects the operations for checker.Linearizable. Scans, feeds, near caches and backups have only the

@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
@@ -32,13 +33,20 @@ type Call struct {
 	Deadline time.Duration // until when its caller was prepared to retry
 }
 
-// CheckLiveness checks that under any faults, a call succeeds within CallBound once it has the nodes that it needs.
+// CheckLiveness checks that under any faults, a call succeeds within CallBound once it has the nodes that it needs,
+// and reports a conflict only if it can have one.
 func (m *Model) CheckLiveness(calls []*Call) checker.Result {
 	result := checker.Result{Checker: "liveness", Valid: checker.Valid, Stats: make(map[string]int)}
 	for _, call := range calls {
 		since, exemption := m.findWindow(call)
 		isLate := call.Ended-since > CallBound
-		if exemption == "" && !isLate && call.hasError(request.ErrWriteConflict) && m.mayConflict(call) {
+		problem := fmt.Sprintf("had its nodes from %.3fs, but no success within %v", since.Seconds(), CallBound)
+		switch {
+		case !call.hasError(request.ErrWriteConflict):
+		case !m.mayConflict(call, calls): // missing nodes explain a late result, but not this one
+			exemption = ""
+			problem = "reported a conflict although its outcome could be resolved"
+		case exemption == "" && !isLate:
 			exemption = unknownWinner
 		}
 
@@ -48,23 +56,27 @@ func (m *Model) CheckLiveness(calls []*Call) checker.Result {
 			o := call.Ops[0]
 			result.Valid = checker.Invalid
 			result.Anomalies = append(result.Anomalies, checker.Anomaly{Bucket: o.Bucket, Key: o.Key, Text: fmt.Sprintf(
-				"%s through %s ran from %.3fs to %.3fs, and had its nodes from %.3fs, but no success within %v: %s",
-				o.Feature, call.Node, call.Began.Seconds(), call.Ended.Seconds(), since.Seconds(), CallBound, call.Detail)})
+				"%s through %s ran from %.3fs to %.3fs, and %s: %s",
+				o.Feature, call.Node, call.Began.Seconds(), call.Ended.Seconds(), problem, call.Detail)})
 		}
 	}
 	return result
 }
 
-// mayConflict reports whether the outcome of a call can be undecidable. A conditional write can have a rival at any time,
-// but only a fault makes a counter or a linearizable key forget an earlier attempt.
-func (m *Model) mayConflict(call *Call) bool {
+// mayConflict reports whether the outcome of a call can be undecidable. Outside linearizable buckets, a conditional write
+// can have a rival at any time, and a fault can make a counter forget an earlier attempt.
+func (m *Model) mayConflict(call *Call, calls []*Call) bool {
 	o := call.Ops[0]
-	if o.IsConditional && !o.IsOnRegister {
-		return true
+	if !o.IsOnRegister {
+		return o.IsConditional || o.F == history.Update && m.isDisturbed(call.Began, call.Ended, isAnyFault)
 	}
 
-	needsHistory := o.F == history.Update || o.IsOnRegister && o.F != history.Get
-	return needsHistory && m.isDisturbed(call.Began, call.Ended, isAnyFault)
+	isConcurrentWrite := func(c *Call) bool {
+		hasKey := slices.ContainsFunc(c.Ops, func(w *Operation) bool { return w.Bucket == o.Bucket && w.Key == o.Key })
+		return hasKey && c.Ops[0].F != history.Get && c.Began <= call.Ended && call.Began <= c.Ended
+	}
+	writes := slices.DeleteFunc(slices.Clone(calls), func(c *Call) bool { return !isConcurrentWrite(c) })
+	return o.F != history.Get && m.mayForgetOutcome(call.Ended-call.Began, call.Ended, len(writes))
 }
 
 // findWindow returns the first time during a call from which it had its nodes for CallBound. If there is none, it returns

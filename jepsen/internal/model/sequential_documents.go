@@ -28,6 +28,22 @@ func (e *DocumentEdit) applyTo(leaves map[string]int64) {
 	}
 }
 
+// paths returns the leaves that the edit writes.
+func (e *DocumentEdit) paths() []string {
+	return slices.AppendSeq(slices.Sorted(maps.Keys(e.Sets)), maps.Keys(e.Increments))
+}
+
+// replaces reports whether the edit sets or removes a leaf.
+func (e *DocumentEdit) replaces(path string) bool {
+	_, isSet := e.Sets[path]
+	return isSet || slices.ContainsFunc(e.Drops, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
+}
+
+// sets reports whether the edit writes a leaf with the value that a read has returned.
+func (e *DocumentEdit) sets(leaf Version) bool { return hasID(LeafVersions(e.Sets, 0), leaf.ID) }
+
+func pathOf(leaf Version) string { return strings.Split(leaf.ID, "=")[0] }
+
 // LeafVersions returns the Operation.Shown of a read that has returned a document with the given leaves and expiry.
 func LeafVersions(leaves map[string]int64, expires time.Duration) []Version {
 	var shown []Version
@@ -41,7 +57,9 @@ func LeafVersions(leaves map[string]int64, expires time.Duration) []Version {
 // quorums of its writes intersect, and that each write renews it.
 func (m *Model) checkSequentialDocuments(result *checker.Result) {
 	for _, k := range m.keysOf(BasketBucket) {
-		m.checkSequentialDocument(k, result)
+		if !strings.HasPrefix(k.key, OverlapPrefix) {
+			m.checkSequentialDocument(k, result)
+		}
 	}
 }
 
@@ -56,7 +74,7 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 		case o.F == history.Get && o.IsOK() && (o.isStrong || o.IsFinal):
 			result.Stats["reads"]++
 			m.countJudged(result, o)
-			if !m.checkSequentialRead(result, o, writes, leaves) {
+			if !m.checkSequentialRead(k, result, o, writes, leaves) {
 				return // later reads would only repeat the anomaly
 			}
 		case o.F == history.Get, !o.MayHaveEffect():
@@ -103,10 +121,14 @@ func (m *Model) whyNotSequential(k *keyHistory, write *Operation) allowance {
 }
 
 // checkSequentialRead reports whether a read has returned the given leaves, which are the result of the writes.
-func (m *Model) checkSequentialRead(result *checker.Result, read *Operation, writes []*Operation, leaves map[string]int64) bool {
+func (m *Model) checkSequentialRead(k *keyHistory, result *checker.Result, read *Operation, writes []*Operation, leaves map[string]int64) bool {
 	involved := append(slices.Clone(writes), read)
 	want := LeafVersions(leaves, 0)
 	if !slices.EqualFunc(read.Shown, want, func(a, b Version) bool { return a.ID == b.ID }) {
+		if m.differsByReturnedLeaves(k, read, writes, want) {
+			return false
+		}
+
 		var edits []string
 		for _, o := range writes {
 			edits = append(edits, fmt.Sprintf("%s %+v", o.ID, *o.Edit))
@@ -124,4 +146,21 @@ func (m *Model) checkSequentialRead(result *checker.Result, read *Operation, wri
 		return false
 	}
 	return true
+}
+
+// differsByReturnedLeaves reports whether a read has returned the wanted leaves, apart from replaced ones that may return.
+func (m *Model) differsByReturnedLeaves(k *keyHistory, read *Operation, writes []*Operation, want []Version) bool {
+	for _, leaf := range read.Shown {
+		path := pathOf(leaf)
+		isCounter := slices.ContainsFunc(writes, func(w *Operation) bool { return w.Edit.Increments[path] != 0 })
+		mayHaveReturned := func(w *Operation) bool {
+			_, isSet := w.Edit.Sets[path]
+			return (w.Edit.sets(leaf) || isSet && isCounter) && m.mayReturn(k, w)
+		}
+		if !hasID(want, leaf.ID) && !slices.ContainsFunc(writes, mayHaveReturned) {
+			return false
+		}
+		want = slices.DeleteFunc(slices.Clone(want), func(v Version) bool { return pathOf(v) == path })
+	}
+	return len(want) == 0
 }

@@ -103,7 +103,7 @@ func (m *Model) checkElement(result *checker.Result, k *keyHistory, read, add *O
 		}
 		isRemoved := (o.HasContext || mustSee(o, add)) && mustSee(read, o)
 		mayBeAddedAgain := m.mayOutliveRecord(add) && read.Ended > add.Began+m.Grace
-		if isShown && isRemoved && !mayBeAddedAgain && !m.mayForgetCopy(k, add, o) {
+		if isShown && isRemoved && !mayBeAddedAgain && !m.mayForgetCopy(k, add, o) && !m.mayReturn(k, add) {
 			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
 		}
 	}
