@@ -38,6 +38,7 @@ func Tests() map[string]string {
 		"replicas":     "TestSimulation_ReplicationFactor", // a preset of combined
 		"indexes":      "TestSimulation_Indexes",           // a preset of combined
 		"retries":      "TestSimulation_Retries",           // a preset of combined
+		"duplicates":   "TestSimulation_Duplicates",        // a preset of combined
 		"updates":      "TestSimulation_SharedUpdates",     // a preset of combined
 		"membership":   "TestSimulation_AutoManage",        // a preset of combined
 		"liveness":     "TestSimulation_Liveness",          // a preset of combined
