@@ -175,37 +175,32 @@ func TestDeadline_AdaptsToNode(t *testing.T) {
 	}
 }
 
-// On a link whose round trip exceeds the hedge delay, each attempt of a batch is reported as expired only after the next
-// has been sent. Their lifetime grows all the same.
+// On a link that is slower than the hedge delay, each attempt of a batch is reported as expired only after the next has
+// been sent. Their lifetime grows all the same.
 func TestDeadline_BatchAdaptsToSlowLink(t *testing.T) {
-	for _, roundTrip := range []time.Duration{700 * time.Millisecond, 900 * time.Millisecond} {
-		t.Run(roundTrip.String(), inBubble(func(t *testing.T) {
-			node := openNode(t).Handler()
-			p := &writeProxy{node: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				time.Sleep(roundTrip / 2)
-				response := httptest.NewRecorder()
-				node.ServeHTTP(response, r)
-				time.Sleep(roundTrip / 2)
-
-				maps.Copy(w.Header(), response.Header())
-				w.WriteHeader(response.Code)
-				_, _ = response.Body.WriteTo(w) // the client may have left
-			})}
-			p.fault = func(_ int, w http.ResponseWriter, r *http.Request) { p.node.ServeHTTP(w, r) }
-			b := dialInBubble(t, p, p, p).Bucket("default")
-
-			for i := range 8 {
-				before := len(p.retries())
-				for _, r := range b.Batch(t.Context(), []request.Item{{Put: "a"}, {Put: "b"}}, request.BatchOptions{}) {
-					if r.Err != nil {
-						t.Errorf("batch %d: %v", i, r.Err)
-					}
+	for _, delay := range []time.Duration{700 * time.Millisecond, 900 * time.Millisecond} {
+		t.Run(delay.String(), inBubble(func(t *testing.T) {
+			p := &writeProxy{node: openNode(t).Handler()}
+			p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
+				if n > 0 {
+					time.Sleep(delay + time.Duration(n)*time.Millisecond) // no response coincides with the hedge timer
 				}
-				if attempts := len(p.retries()) - before; attempts > 4 {
-					t.Errorf("batch %d took %d attempts", i, attempts)
+				p.node.ServeHTTP(w, r)
+			}
+
+			// The client learns the time while the link is still fast.
+			b := dialInBubble(t, p, p, p).Bucket("default")
+			must.Get(b.Put(t.Context(), "k", nil, client.WriteOptions{}))(t)
+
+			for _, r := range b.Batch(t.Context(), []request.Item{{Put: "a"}, {Put: "b"}}, request.BatchOptions{}) {
+				if r.Err != nil {
+					t.Errorf("the batch has failed: %v", r.Err)
 				}
 			}
-			time.Sleep(roundTrip)
+			if attempts := len(p.retries()) - 1; attempts != 3 {
+				t.Errorf("the batch took %d attempts, want the first, its hedge, and one that has enough time", attempts)
+			}
+			time.Sleep(2 * delay)
 		}))
 	}
 }
