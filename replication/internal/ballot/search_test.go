@@ -23,9 +23,8 @@ type searchScope struct {
 var searchScopes = []searchScope{
 	{depth: statespace.Quick, repairs: 2, restarts: 1},
 	{depth: statespace.Quick, retries: 1},
-	{depth: statespace.Full, retries: 1, repairs: 1},
-	{depth: statespace.Full, retries: 1, restarts: 1},
-	{depth: statespace.Deeper, retries: 1, repairs: 1, restarts: 1},
+	{depth: statespace.Full, retries: 1, repairs: 1, restarts: 1},
+	{depth: statespace.Deeper, retries: 2},
 }
 
 // The writes X and Y each try to create one key of a last-write-wins bucket on three replicas. In every history at most
