@@ -20,6 +20,8 @@ type fault struct {
 	affectsReads bool
 	// isIntermittent marks a fault that begins or ends at least every two seconds, so that it has no steady state.
 	isIntermittent bool
+	// hasTwoCoordinators marks a node that clients still use, while its peers have failed over from it.
+	hasTwoCoordinators bool
 }
 
 // promisedFaults are selected by the seed's remainder, and mutants name seeds, so add new ones at the end.
@@ -35,7 +37,7 @@ var promisedFaults = []fault{
 	{name: "cut from all", inject: cutFromAll},
 	{name: "sends no requests", inject: cutOutgoingRequests},
 	{name: "slow reads", inject: slowReads, isDiskFault: true, affectsReads: true},
-	{name: "receives no requests", inject: cutIncomingRequests},
+	{name: "receives no requests", inject: cutIncomingRequests, hasTwoCoordinators: true},
 	{name: "stalled reads", inject: stallReads, isDiskFault: true, affectsReads: true},
 	{name: "repeated pauses", inject: pauseRepeatedly, isIntermittent: true},
 }

@@ -109,8 +109,7 @@ type result struct {
 	faultLength time.Duration
 	latency     time.Duration
 	err         error
-
-	isIntermittent bool // see fault
+	fault       *fault
 }
 
 type verdict string
@@ -130,13 +129,14 @@ func (r result) verdict() verdict {
 		limit *= 2
 	}
 	mayBeUnknown := call.isBatch || call.isConditional && !strings.HasPrefix(r.cell.bucket, "linearizable")
+	mayRace := r.isNearTransition(steadyDelay) || call.isConditional && r.fault.hasTwoCoordinators && r.isDuringFault()
 
 	switch {
 	case r.err == nil && r.latency <= limit:
 		return kept
 	case r.err == nil && call.isContended && r.latency <= limit+lockTTL && r.isNearTransition(lockTTL):
 		return waitedForTTL
-	case errors.Is(r.err, henge.ErrWriteConflict) && mayBeUnknown && r.latency <= limit && r.isNearTransition(steadyDelay):
+	case errors.Is(r.err, henge.ErrWriteConflict) && mayBeUnknown && r.latency <= limit && mayRace:
 		return unknownOutcome
 	}
 	return broken
@@ -145,9 +145,10 @@ func (r result) verdict() verdict {
 // isNearTransition reports whether the call was in flight as the fault began or ended, or began within d after that.
 func (r result) isNearTransition(d time.Duration) bool {
 	overlaps := func(at time.Duration) bool { return r.began+r.latency >= at && r.began < at+d }
-	isDuringFault := r.began >= 0 && r.began < r.faultLength
-	return overlaps(0) || overlaps(r.faultLength) || r.isIntermittent && isDuringFault
+	return overlaps(0) || overlaps(r.faultLength) || r.fault.isIntermittent && r.isDuringFault()
 }
+
+func (r result) isDuringFault() bool { return r.began >= 0 && r.began < r.faultLength }
 
 // runSeed makes calls before, during and after a fault, and checks that their results are right.
 func runSeed(t *testing.T, seed uint64, f fault, nodes int) (results []*result) {
@@ -174,7 +175,7 @@ func runSeed(t *testing.T, seed uint64, f fault, nodes int) (results []*result) 
 
 		for _, r := range results {
 			r.faultLength = length
-			r.isIntermittent = f.isIntermittent
+			r.fault = &f
 		}
 		c.checkResults(t, results)
 	})
