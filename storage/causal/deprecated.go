@@ -17,5 +17,5 @@ func (o *Object) Crowded() bool { return o.HasManyActors() }
 // Deprecated: Use [Object.NeedsValues].
 func (o *Object) Doubtful(now int64) bool { return o.NeedsValues(now) }
 
-// Deprecated: use HideAsReplaced, with the date of the write that stands for op.
+// Deprecated: Use [Object.HideAsReplaced], with the date of the write that stands for op.
 func (o *Object) HideVersions(op OpID) *Object { return o.HideAsReplaced(op, o.MaxStamp()) }

@@ -47,10 +47,10 @@ const (
 func (s *historySearch) recordEffects(h *history, a attempt) {
 	found, object := h.event.found, h.event.stored
 	c := &h.writes[a.write]
+	if c.isSecondItem && a.isResent && !a.isFirstApplied && (s.quorums != majorities || found.RemembersSince(1)) {
+		h.causes |= outOfReach
+	}
 	if !addsVersion(found, object) {
-		if c.isSecondItem && a.isResent && (s.quorums != majorities || found.RemembersSince(1)) {
-			h.causes |= outOfReach
-		}
 		return
 	}
 

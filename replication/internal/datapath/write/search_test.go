@@ -144,7 +144,10 @@ func searchScopes(t *testing.T, defaultPolicy string, scopes []scope) {
 			sc.steps++
 		}
 		if sc.isQuick || statespace.Depth() != statespace.Quick {
-			t.Run(sc.name, func(t *testing.T) { sc.model().Explore().Report(t) })
+			t.Run(sc.name, func(t *testing.T) {
+				t.Parallel()
+				sc.model().Explore().Report(t)
+			})
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strings"
 
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -216,7 +217,7 @@ func readValues(o *causal.Object) (r reading) {
 	beside := *o
 	if o.Policy == causal.Siblings {
 		unrelated := causal.Sibling{Dot: causal.Dot{Actor: 9, Counter: 1}, Tombstone: true}
-		beside.Siblings = append(o.Siblings[:len(o.Siblings):len(o.Siblings)], unrelated)
+		beside.Siblings = append(slices.Clip(o.Siblings), unrelated)
 	}
 
 	for _, s := range beside.Live(0) {
