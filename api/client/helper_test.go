@@ -93,6 +93,9 @@ func serveInMemory(t *testing.T, h ...http.Handler) client.Options {
 				t.Error(err)
 			}
 			serving.Wait()
+
+			// A connection whose request body was not read outlives Close by 500 ms, and a bubble must not end before it.
+			time.Sleep(time.Second)
 		})
 		o.URLs = append(o.URLs, "http://"+host)
 	}
