@@ -43,7 +43,8 @@ func (m *Model) checkDefinite(k *keyHistory, result *checker.Result) {
 		isRetried := o.Attempts >= MaxResolveAttempts && !m.isDisturbed(o.Began, o.Ended, isOtherThanKill)
 		isExempt := !isRetried && m.isDisturbed(o.Began, o.Ended, isAnyFault)
 		if isConflict {
-			isExempt = m.mayForgetOutcome(o.Ended-o.Began, o.Ended, k.countWrites(o)) || k.mayBeReordered(o)
+			mayBeResent := o.Attempts > 1 || o.HasProxyFault || m.isDisturbed(o.Began, o.Ended, isAnyFault)
+			isExempt = mayBeResent && k.mayBeReordered(o) || m.mayForgetOutcome(o.Ended-o.Began, o.Ended, k.countWrites(o))
 		}
 		if isExempt {
 			m.countExempt(result, unknownOutcome, o)
