@@ -449,6 +449,12 @@ func (cl *call) finalError(cause error) error {
 // the call's error if no attempts are left. Overload errors are retried until the call's deadline.
 func (cl *call) retry(last error) error {
 	if errors.Is(last, errLateSuccess) && cl.canHedge() {
+		if err := cl.awaitExpiry(); err != nil {
+			return cl.finalError(err)
+		}
+		if len(cl.results) > 0 {
+			return nil // the hedge has ended meanwhile, and the call could not return until a further attempt had expired
+		}
 		return cl.startNext() // the hedge's node may be cut off from the other replicas
 	}
 	if cl.history.inFlight > 0 {
