@@ -149,7 +149,7 @@ func TestFailover_PreconditionSeesMissedValue(t *testing.T) {
 func TestFailover_PutOverMissedDelete(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
 		inBucketCluster(t, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-			c.isolateAndMarkDown(p[0], p[1:]...)
+			c.splitNetwork(p[:1], p[1:]) // so that no message for p[0] waits in a connection
 			time.Sleep(2 * time.Second)
 			must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{}))(t)
 			p[1].skew.Store(int64(100 * time.Millisecond))

@@ -44,6 +44,11 @@ func TestReleased_CommandsAndFlags(t *testing.T) {
 // Commands still print every JSON field that they printed in a release.
 func TestReleased_CommandJSON(t *testing.T) {
 	s, backupDir := startNode(t), filepath.Join(t.TempDir(), "backup")
+
+	// The status reports reclaimable bytes only after a delete has freed some.
+	s.run(exit.OK, "put", "large", strings.Repeat("v", 1000))
+	s.run(exit.OK, "delete", "large")
+
 	var lines []string
 	for _, command := range []string{
 		"bucket create docs --policy merge --changes --owner shop --ttl 1h", "bucket list", "bucket show docs",
