@@ -21,10 +21,13 @@ import (
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/lease"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // Once a key's first replica holds a lease, its gets send no messages, but still report R responses.
@@ -485,6 +488,27 @@ func TestLease_GrantorShutsDown(t *testing.T) {
 		before := p[0].Counters.ReadsLeased.Load()
 		if visibleState(t, p[0], key); p[0].Counters.ReadsLeased.Load() != before {
 			t.Error("the holder still counts the lease after the write was acknowledged")
+		}
+	})
+}
+
+// A grantor that has applied a write responds only when the lease has expired, even if the call is canceled, as it is at the
+// start of a shutdown. The coordinator does not wait for the lease after a rejection.
+func TestLease_CanceledGrantorStillWaits(t *testing.T) {
+	inCluster(t, 4, func(t *testing.T, c *cluster) {
+		key, p := c.freshLease(t, ring.PolicySiblings)
+		stored := must.Get(p[2].store.Read(t.Context(), key))(t)
+		next := stored.Put(causal.Write{Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: stored.MaxStamp().Next(), Value: []byte("1")})
+		join := message.Join{Key: key, Object: next, W: 2}
+		req := &rpc.Request{From: rpc.Peer{ID: p[1].self}, Document: p[1].agent.ClusterState().Version, Body: join.Encode()}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer cancel()
+		_, err := p[2].replica.HandleJoin(ctx, req)
+
+		before := p[0].Counters.ReadsLeased.Load()
+		if visibleState(t, p[0], key); p[0].Counters.ReadsLeased.Load() != before {
+			t.Errorf("the holder still counts the lease after the grantor has responded with %v", err)
 		}
 	})
 }

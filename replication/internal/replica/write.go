@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,9 +65,12 @@ func (r *Replica) HandleJoin(ctx context.Context, req *rpc.Request) ([]byte, err
 	}
 
 	// A client write must wait for other nodes' read leases to expire; a repair need not, because its ack counts
-	// towards no write quorum.
-	if err == nil && !m.Repair {
-		err = r.opts.Leases.WaitBeforeAck(ctx, m.Key.Position().Partition(r.opts.Peers.ClusterState().Partitions), m.Key.Bucket, req.From.ID)
+	// towards no write quorum. A shutdown must not end the wait, because the coordinator would take the rejection to mean
+	// that the write was not applied here, and so would not wait for the lease either.
+	mayBeApplied := err == nil || ctx.Err() != nil
+	if mayBeApplied && !m.Repair {
+		partition := m.Key.Position().Partition(r.opts.Peers.ClusterState().Partitions)
+		err = cmp.Or(r.opts.Leases.WaitBeforeAck(context.WithoutCancel(ctx), partition, m.Key.Bucket, req.From.ID), err)
 	}
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}
