@@ -39,7 +39,11 @@ func restartWithReadDelay(t *testing.T, n *lab.Node, cacheBytes int64, delay tim
 	d.setDelay(delay)
 	ctx := nodeoptions.WithEdit(t.Context(), func(o *henge.Options) {
 		d.FS = errorfs.Wrap(o.Seams.FS, errorfs.InjectorFunc(d.delayRead))
-		d.commitLocker = o.Seams.FS.(commitLocker)
+		locker, isLabDisk := o.Seams.FS.(commitLocker)
+		if !isLabDisk {
+			t.Errorf("the node's file system is a %T, want a lab's disk", o.Seams.FS)
+		}
+		d.commitLocker = locker
 		o.Seams.FS = d
 		o.CacheBytes = cacheBytes
 	})
