@@ -3,7 +3,7 @@ package storage
 import (
 	"context"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -97,7 +97,7 @@ func (cs *Changes) Forget(ctx context.Context) error { return cs.Truncate(ctx) }
 func (cs *Changes) Whole(number uint64) causal.Stamp { return cs.CompleteSince(number) }
 
 // Deprecated: Use [Secondaries.Sample].
-func (ss *Secondaries) ExplainEmpty(ctx context.Context, def *term.Index) (isEmpty bool, reason string, err error) {
+func (ss *Secondaries) ExplainEmpty(ctx context.Context, def *indexterm.Index) (isEmpty bool, reason string, err error) {
 	entries, _, err := ss.Range(ctx, def, KeyRange{}, 1)
 	if err != nil || len(entries) > 0 {
 		return false, "", err

@@ -177,7 +177,7 @@
 // # Secondary indexes
 //
 // A secondary index is stored in the key index, as a bucket whose name is a zero byte and the index's ID, and
-// whose keys are the entries of package term. Its empty key holds the progress of its build or check: the
+// whose keys are the entries of package indexterm. Its empty key holds the progress of its build or check: the
 // end of the last pass (8 bytes), the number of keys visited (8 bytes) and the last of them. If bit 62 of that
 // number is set, the pass is in disk order, and that key is a Pebble key. Whatever resets the key index deletes
 // the secondary indexes too, and Secondaries.Maintain builds them again.

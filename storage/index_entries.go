@@ -8,14 +8,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
 
 // secondaryIndex is the definition of a secondary index, with what this store knows of its own copy.
 type secondaryIndex struct {
-	*term.Index
+	*indexterm.Index
 	reservedName string // its entries are stored in the key index, as the keys of a bucket with this name
 
 	builtIn      atomic.Uint64 // the Index.generation in which it was last found complete
@@ -50,7 +50,7 @@ type indexSet struct {
 func (set *indexSet) under(d *ring.State) *indexSet {
 	next := &indexSet{byBucket: map[string][]*secondaryIndex{}}
 	for _, def := range d.Indexes {
-		parsed := term.Parse(d.Era, def)
+		parsed := indexterm.Parse(d.Era, def)
 		index := set.find(def.Bucket, parsed.ID)
 		if index == nil {
 			index = &secondaryIndex{Index: parsed, reservedName: reservedName(parsed.ID)}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -26,7 +26,7 @@ type Secondaries struct {
 }
 
 // Definition returns the index with the given ID, or ErrIndexing if the installed cluster state does not have it.
-func (ss *Secondaries) Definition(bucket string, id uint64) (*term.Index, error) {
+func (ss *Secondaries) Definition(bucket string, id uint64) (*indexterm.Index, error) {
 	if index := ss.partitions.indexes.Load().find(bucket, id); index != nil {
 		return index.Index, nil
 	}
@@ -40,7 +40,7 @@ func (ss *Secondaries) isBuilt(index *secondaryIndex) bool {
 }
 
 // Range is Index.Range for the entries of a secondary index. It returns ErrIndexing unless that index is complete.
-func (ss *Secondaries) Range(ctx context.Context, def *term.Index, r KeyRange, limit int) (entries []string, more bool, err error) {
+func (ss *Secondaries) Range(ctx context.Context, def *indexterm.Index, r KeyRange, limit int) (entries []string, more bool, err error) {
 	if err := ss.engine.enter(); err != nil {
 		return nil, false, err
 	}
@@ -55,7 +55,7 @@ func (ss *Secondaries) Range(ctx context.Context, def *term.Index, r KeyRange, l
 		return nil, false, errors.Join(ErrIndexing, err)
 	}
 
-	r.From = max(r.From, term.OverflowPrefix) // skip the progress record
+	r.From = max(r.From, indexterm.OverflowPrefix) // skip the progress record
 	entries, more, err = ss.keys.Range(ctx, index.reservedName, r, limit)
 
 	// Entries may be missing if the index was reset or dropped during the read.
@@ -69,8 +69,8 @@ func (ss *Secondaries) Range(ctx context.Context, def *term.Index, r KeyRange, l
 }
 
 // Stale is Index.Stale for an entry of a secondary index that its key's object does not have.
-func (ss *Secondaries) Stale(def *term.Index, entry string) {
-	k := Key{def.Bucket, term.KeyOf(entry)}
+func (ss *Secondaries) Stale(def *indexterm.Index, entry string) {
+	k := Key{def.Bucket, indexterm.KeyOf(entry)}
 	ss.keys.removeIfStale(k, appendIndexKey(nil, reservedName(def.ID), entry), func(o *causal.Object) bool {
 		return !slices.Contains(def.Entries(k.Key, o), entry)
 	})
@@ -78,7 +78,7 @@ func (ss *Secondaries) Stale(def *term.Index, entry string) {
 
 // SecondaryState describes this store's copy of a secondary index.
 type SecondaryState struct {
-	*term.Index
+	*indexterm.Index
 	IsBuilt      bool
 	Progress     float64 // the estimated fraction of the build that is done
 	HasOverflows bool    // some object had an overflow entry at the last Maintain

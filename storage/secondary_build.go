@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -221,7 +221,7 @@ func (ss *Secondaries) advance(ctx context.Context, index *secondaryIndex) (page
 }
 
 func (ss *Secondaries) detectOverflows(ctx context.Context, index *secondaryIndex) error {
-	entries, _, err := ss.Range(ctx, index.Index, KeyRange{Prefix: term.OverflowPrefix}, 1)
+	entries, _, err := ss.Range(ctx, index.Index, KeyRange{Prefix: indexterm.OverflowPrefix}, 1)
 	index.hasOverflows.Store(len(entries) > 0)
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 )
 
 const (
@@ -24,22 +24,22 @@ const (
 )
 
 type cachedSample struct {
-	term.Sample
+	indexterm.Sample
 	takenAt time.Time
 	writes  int64 // secondaryIndex.writes at that time
 }
 
 // Sample examines some of this store's values in the bucket of an index. If ctx ends while it reads them, it describes
 // those that it has read.
-func (ss *Secondaries) Sample(ctx context.Context, def *term.Index, bucket BucketID) (term.Sample, error) {
+func (ss *Secondaries) Sample(ctx context.Context, def *indexterm.Index, bucket BucketID) (indexterm.Sample, error) {
 	if err := ss.engine.enter(); err != nil {
-		return term.Sample{}, err
+		return indexterm.Sample{}, err
 	}
 	defer ss.engine.gate.leave()
 
 	index := ss.partitions.indexes.Load().find(def.Bucket, def.ID)
 	if index == nil {
-		return term.Sample{}, ErrIndexing
+		return indexterm.Sample{}, ErrIndexing
 	}
 
 	next := &cachedSample{takenAt: ss.engine.opts.Clock.Now(), writes: index.writes.Load()}
@@ -52,7 +52,7 @@ func (ss *Secondaries) Sample(ctx context.Context, def *term.Index, bucket Bucke
 
 	keys, err := ss.drawKeys(ctx, bucket.Name)
 	if err != nil {
-		return term.Sample{}, err
+		return indexterm.Sample{}, err
 	}
 	next.Sample = def.Examine(ss.readSample(ctx, bucket, keys))
 	if next.Values > 0 {
@@ -105,7 +105,7 @@ func (ss *Secondaries) readSample(ctx context.Context, bucket BucketID, keys []s
 				continue
 			}
 
-			for _, value := range term.LiveValues(o, ss.engine.opts.Clock.Now().UnixMilli()) {
+			for _, value := range indexterm.LiveValues(o, ss.engine.opts.Clock.Now().UnixMilli()) {
 				if !yield(key, value) {
 					return
 				}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hengedb/henge/internal/term"
+	"github.com/hengedb/henge/internal/indexterm"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -24,7 +24,7 @@ const (
 //
 // The methods do nothing if the receiver is nil, as it is for all other scans.
 type arrayRange struct {
-	entries       term.Range
+	entries       indexterm.Range
 	excluded      [][]byte
 	excludedBytes int
 
@@ -33,7 +33,7 @@ type arrayRange struct {
 }
 
 // newArrayRange returns nil unless one of the fields that the query has left open has a wildcard.
-func newArrayRange(openFields []string, entries term.Range) *arrayRange {
+func newArrayRange(openFields []string, entries indexterm.Range) *arrayRange {
 	if !slices.ContainsFunc(openFields, func(field string) bool { return strings.Contains(field, "*") }) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (a *arrayRange) beginPage(rows []message.Row, end []byte) []message.Row {
 	a.pageEnd = end
 	seen := make(map[string]bool, len(rows))
 	return slices.DeleteFunc(rows, func(row message.Row) bool {
-		key := term.KeyOf(string(row.Pos.Key))
+		key := indexterm.KeyOf(string(row.Pos.Key))
 		isRepeated := seen[key]
 		seen[key] = true
 		return isRepeated

@@ -1,4 +1,4 @@
-package term
+package indexterm
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package term
+package indexterm
 
 // This file keeps the methods that release 0.9.0 exported through storage.SecondaryState.
 

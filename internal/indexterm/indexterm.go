@@ -1,4 +1,4 @@
-// Package term derives the entries of secondary indexes from objects, and evaluates queries on values. It has no I/O,
+// Package indexterm derives the entries of secondary indexes from objects, and evaluates queries on values. It has no I/O,
 // clocks or locks. Its results are stored, so they are part of the format on disk; see testdata/entries.txt.
 //
 // A term is the encoded fields of one value, and an entry is a term with the object's key:
@@ -11,7 +11,7 @@
 //	           +---+-----+
 //
 // A component contains no byte below 2, so entries sort by their fields and then by key.
-package term
+package indexterm
 
 import (
 	"cmp"
