@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/wire"
@@ -294,4 +295,10 @@ func (n *Node) RevertChange(ctx context.Context) error { return n.coord.Operator
 // repairs the differences.
 func (n *Node) Verify(ctx context.Context, o VerifyOptions) (Verification, error) {
 	return n.coord.Operator.Verify(ctx, o)
+}
+
+// RecordBackup notes that a backup of all buckets, which began at the given time, is complete, so that the status and the
+// metrics can report its age. Henge's own backups call it. It requires format level 7 and a majority of the voters.
+func (n *Node) RecordBackup(ctx context.Context, began time.Time) error {
+	return n.coord.Operator.RecordBackup(ctx, began)
 }

@@ -5,13 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/internal/syserr"
 	"github.com/hengedb/henge/replication"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/ring/gossip"
 	"github.com/hengedb/henge/ring/roster"
 	"github.com/hengedb/henge/storage/clock"
@@ -115,4 +120,73 @@ func (n *Node) joinGossip(ctx context.Context) (members replication.Membership, 
 		return nil, "", err
 	}
 	return g, g.Addr(), nil
+}
+
+// A node stops once its address has been missing in maxAddressMisses consecutive checks, so that it outlasts a restart
+// of the network service or the renewal of a DHCP lease.
+const (
+	addressCheckInterval = 5 * time.Second
+	maxAddressMisses     = 3
+)
+
+// watchAddress stops the node if the machine loses the IP address that the node advertises. Peers cannot reach it any
+// more, and only a restart chooses a new address. A cluster of one node keeps running, because it has no peers.
+func (n *Node) watchAddress(isMissing func(ctx context.Context, host string) bool) {
+	host, _, err := net.SplitHostPort(n.addrs.Gossip)
+	if err != nil || isMissing(n.ctx, host) {
+		return // the node does not gossip, or advertises an address that is translated to one of this machine
+	}
+
+	for misses := 0; clock.Sleep(n.ctx, n.opts.Seams.Clock, addressCheckInterval) == nil; {
+		state := n.clusterState()
+		isAlone := state != nil && len(state.Members) == 1
+		if isAlone || !isMissing(n.ctx, host) {
+			misses = 0
+			continue
+		}
+
+		misses++
+		if misses == maxAddressMisses {
+			n.fail(fmt.Errorf("address %s is no longer assigned to this machine, so other nodes cannot reach this one; restart the node to use the new address", host))
+			return
+		}
+	}
+}
+
+// isAddressMissing reports whether the kernel refuses to bind to an IP address because no interface has it. Listing the
+// interfaces instead would need a netlink socket, which a hardened service may not open.
+func isAddressMissing(ctx context.Context, host string) bool {
+	conn, err := new(net.ListenConfig).ListenPacket(ctx, "udp", net.JoinHostPort(host, "0"))
+	if err == nil {
+		err = conn.Close()
+	}
+	return errors.Is(syserr.Normalize(err), syscall.EADDRNOTAVAIL)
+}
+
+// peerNetwork returns the network over which the node reaches other nodes. A standalone node must reach none, because
+// its directory may be a copy of a live member's, and only gossip detects two processes with one node ID.
+func (o *Options) peerNetwork() rpc.Network {
+	if o.RPC == "" {
+		return standaloneNetwork{o.Seams.Network}
+	}
+	return rpc.Routed{Network: o.Seams.Network, Routes: o.Seams.Routes}
+}
+
+type standaloneNetwork struct{ rpc.Network }
+
+// Dial always fails.
+func (standaloneNetwork) Dial(context.Context, string) (net.Conn, error) {
+	return nil, errors.New("this node runs standalone and contacts no other")
+}
+
+// warnIfStandaloneMember logs why requests will fail if a standalone node has the directory of a larger cluster.
+func (n *Node) warnIfStandaloneMember() {
+	state := n.clusterState()
+	if n.opts.RPC != "" || state == nil || len(state.Members) == 1 {
+		return
+	}
+
+	n.log.Warn("node runs standalone, but its directory belongs to a cluster; requests that need other members will fail",
+		slog.String("members", ring.NamesOf(state.Members)),
+		slog.String("hint", "to work on a copy of the data, use henge backup and henge restore; if this is the member itself, set its RPC and gossip addresses"))
 }

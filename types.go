@@ -32,14 +32,6 @@ type Count = request.Count
 // its methods.
 type Switch = request.Switch
 
-// QuorumError reports that too few replicas responded, with the result from each. See [request.QuorumError] for its
-// fields and methods.
-type QuorumError = request.QuorumError
-
-// UndecidedError reports that a change to buckets, settings or the layout did not reach consensus, and how many voters
-// responded. See [request.UndecidedError] for its fields and methods.
-type UndecidedError = request.UndecidedError
-
 // ReplicaResult is one node's result for a request. See [request.ReplicaResult] for its fields.
 type ReplicaResult = request.ReplicaResult
 
@@ -86,73 +78,6 @@ const (
 	Done    = request.Done    // the write was stored
 	None    = request.None    // no node stored the write; it is safe to retry on any node
 	Unknown = request.Unknown // the write may have been stored; a retry needs OpID and RetryAge, which kv.Retry sets
-)
-
-// OutcomeOf reports whether a write that returned err may have been stored.
-//
-// It returns [Unknown] for an error that it does not know, such as one from the function of an update, which stores
-// nothing. Test for your own errors with errors.Is first.
-func OutcomeOf(err error) Outcome { return request.OutcomeOf(err) }
-
-// IsAbsent reports whether the key's replicas have responded that it has no value. [ErrNotFound] alone does not show
-// that; see [ErrNoReplica].
-func IsAbsent(err error) bool { return request.IsAbsent(err) }
-
-// Retryable reports whether the request that returned err may succeed later. Repeat a write only through kv.Retry.
-func Retryable(err error) bool { return request.Retryable(err) }
-
-// IsFinal reports whether a linearizable bucket has rejected a write together with all its earlier attempts.
-func IsFinal(err error) bool { return request.IsFinal(err) }
-
-// Errors returned by requests. Test for them with [errors.Is]. Most programs need only [IsAbsent] after a read,
-// ErrPrecondition after a conditional write, and [OutcomeOf] after any other failed write.
-var (
-	ErrNotFound        = request.ErrNotFound        // the key has no value
-	ErrNoReplica       = request.ErrNoReplica       // no primary replica responded, so the key may exist despite ErrNotFound
-	ErrBadKey          = request.ErrBadKey          // the key is empty or too long
-	ErrBadBucket       = request.ErrBadBucket       // the bucket name is invalid
-	ErrNoBucket        = request.ErrNoBucket        // the bucket does not exist and is not created automatically
-	ErrBucketExists    = request.ErrBucketExists    // the bucket exists with different properties
-	ErrNoIndex         = request.ErrNoIndex         // the bucket has no secondary index of that name
-	ErrIndexExists     = request.ErrIndexExists     // an index of that name has other fields
-	ErrNoChanges       = request.ErrNoChanges       // the bucket has no change log
-	ErrBadParam        = request.ErrBadParam        // an option is invalid, or invalid for this cluster
-	ErrBadContext      = request.ErrBadContext      // the causal context is corrupt or belongs to another key
-	ErrBadValue        = request.ErrBadValue        // the content type, metadata or expiry is invalid
-	ErrTooLarge        = request.ErrTooLarge        // the value is too large
-	ErrPrecondition    = request.ErrPrecondition    // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
-	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
-	ErrContended       = request.ErrContended       // a read with an UpdateAge must be repeated; Update does that itself
-	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
-	ErrSiblings        = request.ErrSiblings        // the key has several values where one was expected; merge them
-	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
-	ErrQuotaExceeded   = request.ErrQuotaExceeded   // the bucket has reached its quota; delete keys or raise it
-	ErrLockHeld        = request.ErrLockHeld        // another holder has the lock
-	ErrLockLost        = request.ErrLockLost        // the lease has expired, or another holder has taken the lock
-	ErrNotLock         = request.ErrNotLock         // the lock's key has another kind of value
-	ErrPolicy          = request.ErrPolicy          // the operation requires another conflict policy
-	ErrNotMergeable    = request.ErrNotMergeable    // the operation requires the "merge" policy
-	ErrNotDocument     = request.ErrNotDocument     // the "merge" policy requires a JSON object as the value
-	ErrBadUpdate       = request.ErrBadUpdate       // the edits cannot be applied to the document
-	ErrOverflow        = request.ErrOverflow        // a counter would overflow 64 bits
-	ErrDocumentFull    = request.ErrDocumentFull    // the edits would exceed the document's size limit
-	ErrQuorum          = request.ErrQuorum          // too few replicas responded; the error is a *QuorumError
-	ErrLinearizable    = request.ErrLinearizable    // accompanies ErrQuorum in a linearizable bucket, which allows no lower quorum
-	ErrTimeout         = request.ErrTimeout         // the request timed out
-	ErrAttemptExpired  = request.ErrAttemptExpired  // one attempt of a write over HTTP missed its deadline
-	ErrOverload        = request.ErrOverload        // the node is overloaded
-	ErrNotReady        = request.ErrNotReady        // the node is starting or stopping, or too few consensus voters responded
-	ErrFull            = request.ErrFull            // the node's disk is nearly full
-	ErrStoreFailed     = request.ErrStoreFailed     // the node's disk has failed; see Node.Done
-	ErrCorrupt         = request.ErrCorrupt         // the node's copy of the key is corrupt
-	ErrClosed          = request.ErrClosed          // the node or client is closed
-)
-
-// Sentinel errors that a merge function can return to [Bucket.Update] and [Bucket.UpdateWith]. They are not returned to
-// the caller.
-var (
-	ErrDelete    = request.ErrDelete    // delete the key
-	ErrUnchanged = request.ErrUnchanged // skip the write
 )
 
 // Edit is one operation on a JSON document, for [Bucket.Merge]. See [request.Edit].
