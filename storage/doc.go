@@ -121,11 +121,48 @@
 // between loses it. While Pebble accepts no writes, because the disk is full or flushes are behind,
 // waiting callers block.
 //
-// One goroutine merges all pending writes into a single batch, because an Apply costs about the same for
-// one write as for many. Fsyncs use group commit: they run one at a time, and each covers every caller
-// that arrived before it began. An fsync takes as much CPU for one caller as for fifty, so after a group
-// of several callers, the next one starts at least a millisecond later. The upper bound of the hybrid
-// clock shares the fsync of the write that extends it; see Clock.
+// One goroutine merges all pending writes into a single batch, because an Apply costs about the same for one write as
+// for many. Fsyncs use group commit: they run one at a time, and each covers every caller that arrived before it began.
+// An fsync takes as much CPU for one caller as for fifty, so after a group of several callers, the next one starts at
+// least a millisecond later. The upper bound of the hybrid clock shares the fsync of the write that extends it, as the
+// next section explains.
+//
+// # The clock after a crash
+//
+// A node's later write must never lose to one that it has acknowledged before, even if it has crashed in between and
+// its wall clock has been set back. The hybrid clock therefore resumes from a persisted upper bound on its timestamps
+// (see Clock). An idle node does not extend that bound, so that it needs no fsync. The first write afterwards extends
+// it:
+//
+//	WAL   ... | new bound | write | fsync |     one fsync makes both durable
+//
+// Four rules make that sufficient:
+//
+//  1. The bound precedes the write in the WAL, so a put on an idle cluster waits for one fsync, like any other. A crash
+//     keeps a prefix of the WAL, so the clock resumes at or above every timestamp that the node has issued for
+//     something that it still stores.
+//
+//  2. A coordinator acknowledges a write only when its own bound for it is durable (Clock.AwaitDurable). W acks do not
+//     imply that, because they can all come from other replicas, or precede their fsyncs if the write is not synced.
+//     Only a write that has found the durable bound in the past has to wait. The clock therefore also resumes at or
+//     above every write that the node has acknowledged.
+//
+//  3. Other promises use only durable timestamps. The position of a change feed and the ballot of a conditional write
+//     wait for the fsync of the bound.
+//
+//  4. A coordinator whose fsync stalls passes the write on to the next one after half of the write's timeout, unless it
+//     is the last candidate. It does so before it stores the write if an fsync has already been running for that long,
+//     and otherwise sends its version along. clock.go of package write has these waits.
+//
+// One case remains: the first write after an idle period has reached other replicas, and its coordinator crashes before
+// its own fsync ends. That coordinator has not acknowledged the write and has no trace of it, and it restarts with a
+// new actor ID. The write is then like one from another coordinator, which it would have been if the node had failed a
+// moment earlier. A later put replaces it if it has read it or if its acks report it, and otherwise the wall clocks
+// order the two.
+//
+// No protocol with one fsync can cover that case too. The replicas' fsyncs overlap with the coordinator's only if the
+// timestamp is sent before the coordinator's disk has any record of it, and after a crash at that moment the disk is
+// the same as if the node had stayed idle.
 //
 // # Ingestion
 //
@@ -154,17 +191,16 @@
 //
 // # Change logs
 //
-// In a bucket that has a change log, each write that adds versions of a key also adds a log record to
-// its batch. The change feed (package replication/internal/changefeed) merges the logs of all nodes. From
-// format level 3, TTL renewals are logged too. If no bucket has a log, a write pays for one atomic load.
+// In a bucket that has a change log, each write that adds versions of a key also adds a log record to its batch. The
+// change feed (package replication/internal/changefeed) merges the logs of all nodes. TTL renewals are logged too. If
+// no bucket has a log, a write pays for one atomic load.
 //
-// From format level 7, a bucket can also have an expiry log, whose records are dated in the future. See
-// expiry_log.go.
+// A bucket can also have an expiry log, whose records are dated in the future. See expiry_log.go.
 //
 // # Key index
 //
-// Objects are stored in ring order, so a separate index, ordered by bucket and key, lets a listing read
-// only the keys that it returns. Only writes that create or remove an object update it.
+// Objects are stored in ring order, so a separate index, ordered by bucket and key, lets a listing read only the keys
+// that it returns. Only writes that create or remove an object update it.
 //
 // The index is derived data. Releases that predate it ignore it and write unindexed objects. The key
 // 'i' 0x00 therefore holds the start count (8 bytes) of the last run that maintained the index, followed by
@@ -176,11 +212,12 @@
 //
 // # Secondary indexes
 //
-// A secondary index is stored in the key index, as a bucket whose name is a zero byte and the index's ID, and
-// whose keys are the entries of package indexterm. Its empty key holds the progress of its build or check: the
-// end of the last pass (8 bytes), the number of keys visited (8 bytes) and the last of them. If bit 62 of that
-// number is set, the pass is in disk order, and that key is a Pebble key. Whatever resets the key index deletes
-// the secondary indexes too, and Secondaries.Maintain builds them again.
+// A secondary index is stored in the key index, as a bucket whose name is a zero byte and the index's ID, and whose
+// keys are the entries of package indexterm. Its empty key holds the progress of its build or check: the end of the
+// last pass (8 bytes), the number of keys visited (8 bytes) and the last of them. If bit 62 of that number is set, the
+// pass is in disk order, and that key is a Pebble key. Whatever resets the key index deletes the secondary indexes too,
+// and Secondaries.Maintain builds them again. "Indexes" in package replication/internal/datapath/scan has the rules
+// that keep an index complete.
 //
 // # Caches
 //
@@ -196,12 +233,21 @@
 //
 // # Merkle trees
 //
-// Each partition that the node replicates has an in-memory Merkle tree with one 8-byte leaf for each of
-// its 1,024 segments. A write updates its leaf under the key lock, after it has been applied. The
-// new value is also in the write's batch, in the leaf log, from which the next start restores the trees
-// (see merkle_log.go). A tree that cannot be restored is unknown until Trees.Build has scanned the
-// partition, which does not block writes. The node also repeats Build periodically, to detect silent
-// corruption.
+// Each partition that the node replicates has an in-memory Merkle tree with one 8-byte leaf for each of its 1,024
+// segments. A write updates its leaf under the key lock, after it has been applied. Trees.Build computes a tree by
+// scanning its partition, which does not block writes. The node repeats that periodically, to detect silent corruption.
+//
+// # Merkle trees after a crash
+//
+// A tree that did not match the stored objects would hide their differences from anti-entropy and from read leases. So
+// that a restart need not scan all objects, each start restores the trees from the leaf log, which has a checkpoint of
+// each tree and the leaves that have changed since.
+//
+// A restored tree matches the objects, because the new value of a leaf is in the same batch as the write that changes
+// it, so that a crash loses both or neither. A change that cannot be logged in this way, such as an ingestion, first
+// invalidates the partition's checkpoint. The log is valid only for the very next start, in case a release that does
+// not maintain it has run in between. A tree that cannot be restored is unknown until Trees.Build has scanned its
+// partition. merkle_log.go has the invariants in full.
 //
 // # Actors
 //
@@ -218,8 +264,8 @@
 //
 // # GC epochs and quarantine
 //
-// Every object that is read carries its partition's raised GC epoch, and Write rejects an object from an
-// earlier epoch, so a copy in flight cannot resurrect what a GC round has deleted (protocol rule R5).
+// Every object that is read carries its partition's raised GC epoch, and Write rejects an object from an earlier epoch,
+// so an object in flight cannot resurrect what a GC round has deleted (protocol rule R5).
 //
 // A store that is behind a committed epoch has been rolled back, and the partition is quarantined
 // (Epochs.Fenced). It then serves no reads, is skipped by scans, has no Merkle tree and accepts only
@@ -242,10 +288,15 @@
 //	Rebuild         excises the span from every level and ingests one new sstable:
 //	                whatever is still readable, joined with the other replicas' objects
 //
-// Meta records are restored from their copy in memory. Hints are not replicated, so only the readable
-// ones survive. If only an sstable's Bloom filter is corrupt, Locate rewrites the sstable by a compaction.
+// Meta records are restored from memory. Hints are not replicated, so only the readable ones survive. If only an
+// sstable's Bloom filter is corrupt, Locate rewrites the sstable by a compaction.
 //
 // On a full disk, flushes fail and are retried, and writes stall. To avoid getting there, the store has
 // two free space watermarks (Options.LowWater and FullWater), below which it rejects writes that need space.
 // A rejected write has no effect.
+//
+// # Tests
+//
+// Most files have a test file of the same name: clock_test.go, merkle_log_test.go and ingest_test.go check the rules
+// above for the clock, the trees and ingestion. model_test.go and index_model_test.go compare the store with a model.
 package storage

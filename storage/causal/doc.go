@@ -15,6 +15,38 @@
 // coordinator creates versions under the key's lock, from its complete object, and always replicates the complete
 // object, and because an actor is retired whenever its data is lost (protocol rule R1).
 //
+// # Hiding a duplicate
+//
+// If the first coordinator of a write does not respond, a second one can apply the same write. Each of the two versions
+// is then a duplicate of the other: they have the same operation ID, but different dots. A later write may replace only
+// one of them, and the other would bring the old value back when it arrives. A read therefore hides a version once its
+// duplicate has been replaced. But whatever the hidden version had replaced disappears with it, so every rule that
+// hides a version keeps this invariant:
+//
+//	A duplicate is hidden only by a version that is dated after everything that the duplicate has replaced.
+//
+// Here each line is one side of a network partition, and time runs from left to right:
+//
+//	n1:  put x → y replaces x
+//	n2:                         put z → the retry of x replaces z
+//
+// n1's version of x is dated before z, so it does not hide the retry, and the merged key shows x and y. If it did, the
+// key would show only y, although z was acknowledged later.
+//
+// No write is then lost. Every version records the latest timestamp among those that it has replaced
+// ([Sibling.Replaced]), and is itself dated after that, whatever the clocks show. Timestamps therefore rise along every
+// chain of replaced and hidden versions, and the chain must end at a visible value or a delete. The price is that a
+// replaced value can return if its duplicate has replaced a newer write, as x does above.
+//
+// visibility.go applies the invariant to siblings, and duplicates.go to the entries of a document. An object recognizes
+// the versions of a write by its recent operations (operation.go), its pins (pins.go) and [Sibling.CopyOf]. Replay
+// records (replay_records.go) and [RegisterState.Forgotten] only keep a write from being applied again.
+// docs/protocol-retries.md has a schedule for each of these five records.
+//
+// hiding_test.go and replaced_test.go test the invariant. visibility_test.go, pins_test.go, copies_test.go and
+// replay_records_test.go test the records. The tests TestSearch_* of package write check it in every short schedule of
+// retried writes.
+//
 // # Encoding
 //
 // Objects are encoded as follows, on disk and between nodes. n| is a uvarint length prefix, and numbers without a size

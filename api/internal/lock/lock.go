@@ -1,5 +1,3 @@
-// Package lock implements locks with fencing tokens, for package kv and the HTTP API. A contender writes a claim to the
-// lock's key and reads it back, so of two contenders at least one sees the other. docs/protocol.md has the proof.
 package lock
 
 import (

@@ -1,12 +1,3 @@
-// Package automanage decides when a node joins the cluster, leaves it or is expelled without an operator. It has no I/O,
-// clock or lock: package admin makes the observations and carries out the decisions.
-//
-// [Cluster.Decide] is the layout leader's decision about the other nodes, and [Self.Decide] is a node's decision about
-// itself. [Shutdown.Decide] says when a node that remains a member may stop. When in doubt, they do nothing, and return
-// a [Wait] that says why.
-//
-// Each wait is safe by itself, but two can depend on each other, or outlast an orchestrator's grace period. The tests
-// therefore run these functions through every order of events, and must pass after any change to a rule.
 package automanage
 
 import (

@@ -11,6 +11,45 @@
 // contain no values: the event is built by reading the key, so it reflects that write or a later one. Records of
 // versions that the consumer has already seen are skipped.
 //
+// # Change feed
+//
+// Claim: a consumer that applies the events in order ends with the bucket's current state, or else receives a reset,
+// after which the feed lists all keys again. While the members stay the same and their logs are complete, that follows
+// from the above, because the feed reads every member's log. The rules cover the cases in which a log is gone, lacks a
+// record or misleads:
+//
+//  1. Removed members. A removed member's log is gone, but the writes that a consumer had not yet read there survive on
+//     the nodes to which a rebalance has copied them. Those nodes log them under the original write time
+//     (storage.Tx.Copied), so the feed reads the other logs again from the removed member's position, for such records
+//     only. It also discards its buffered pages, which lack them. The time of such a record includes the maximum clock
+//     skew, so that it follows every cursor from before the write, even one that does not list the member.
+//
+//  2. Collected deletes. A rebalance does not copy a key whose tombstone has been collected, so new replicas have no
+//     record of the delete. Each store therefore counts the removed members and added replicas, and reports its log as
+//     truncated before a position if a majority of the replicas may be new since then. A feed that is behind resets.
+//
+//  3. Reclaimed values. An expired value whose space was reclaimed keeps the identity of its last TTL renewal, in the
+//     log and in the feed. Otherwise a consumer could miss that renewal.
+//
+//  4. Discarded values. When a linearizable bucket discards a proposal, or a pin hides a sibling, the key is sent
+//     again, so that no consumer keeps a value that has lost.
+//
+//  5. Order. A key's events are ordered by the timestamps of their versions, which log records keep after garbage
+//     collection. A GC epoch is later than the versions that it collects, and new versions are later than the epoch.
+//     Otherwise a key that is written again could seem older than its delete.
+//
+//  6. Clocks. A position that is ahead of a member's clock would skip that member's next writes. A new feed therefore
+//     starts no later than each member's own clock, and estimates the clock of a silent member only if a majority of
+//     every partition has responded. A resumed feed resets if a position is ahead of its member's clock. A new member's
+//     log is read from a time that is estimated from the other members' clocks, so a layout change that adds a member
+//     whose clock is too far behind gives all logs new numbers, which resets every feed.
+//
+//  7. Unconfirmed writes. An event can have a write that no majority stores, for example on the smaller side of a
+//     network partition. If that write is lost with its node, the key's remaining versions look older to the consumer,
+//     which would keep the lost value. A backup's feed therefore waits until it can read a changed key from a majority.
+//     Other feeds deliver the event and set a flag in their cursor, which makes the next removal of a member reset
+//     them.
+//
 // # Positions and cursors
 //
 // A position is the timestamp up to which one member's log has been read, by that member's clock, so clocks need not
@@ -21,9 +60,9 @@
 //	│ v=1 │ flags │ cluster 4B │ bucket 4B │ log │ lowest 8B │ n │ n x (node 8B, delta) │ scan cursor ... │
 //	└─────┴───────┴────────────┴───────────┴─────┴───────────┴───┴──────────────────────┴─────────────────┘
 //
-// From format level 3, a cluster with more than maxExactMembers members issues compact cursors (v=2). They round each
-// position down to one of at most eight timestamps, and identify the members by their rank in the order of node IDs.
-// The list of nodes is replaced by:
+// A cluster with more than maxExactMembers members issues compact cursors (v=2). They round each position down to one
+// of at most eight timestamps, and identify the members by their rank in the order of node IDs. The list of nodes is
+// replaced by:
 //
 //	┌───────────────────────┬───┬──────────────────────────────────┬──────────────────────────────┐
 //	│ hash of member IDs 8B │ k │ k x delta to the previous stamp  │ n x timestamp index (3 bits) │
@@ -36,35 +75,44 @@
 // Delivery is at least once. The state for deduplication is not part of the cursor, so a resumed feed may repeat recent
 // changes when it finds them in another replica's log.
 //
-// # Layout changes
-//
-// A new member's log is read from a time before the first write to it. That time is estimated from the other members'
-// clocks, so a layout change that adds a member whose clock is too far behind gives all logs new numbers.
-//
-// When a member is removed, the unread writes in its log may survive as copies on other nodes, which log them under the
-// original write time (storage.Tx.Copied). The other logs are therefore read again, for copies only, from the removed
-// member's position.
-//
-// A key that was garbage collected has no copies. Once a majority of the replicas may be new, the stores therefore
-// report their logs as truncated, and a feed that is behind resets.
-//
-// An event can have a write that no majority stores, for example on the smaller side of a network partition. If the
-// write is lost with its node, the key's remaining versions look older to the consumer. A flag in the cursor records
-// such an event, and makes the next removal of a member reset the feed.
-//
 // # Renewals
 //
-// From format level 3 the logs include TTL renewals, which only consumers that opt in read. A renewal keeps the value's
-// dot, so these feeds also deduplicate by causal.Revision, which covers the expiry. Rather than miss a renewal, they
-// reset, that is, list all keys again: a flag marks their cursors, and each member rejects a position from before it
-// began to log renewals.
+// The logs include TTL renewals, which only consumers that opt in read. A renewal keeps the value's dot, so these feeds
+// also deduplicate by causal.Revision, which covers the expiry. Rather than miss a renewal, they reset, that is, list
+// all keys again: a flag marks their cursors, and each member rejects a position from before it began to log renewals.
 //
 // # Expiry events
 //
-// From format level 7, a bucket can have a second log on each node, whose records are dated at the expiry of their
-// keys. A feed of expiry events reads those logs in place of the change logs, with the same positions and resets, but
-// never lists keys. It sends an event only if the expiry has passed by the cluster time, and a majority of the key's
-// primaries has no value that outlived it (see readExpiry).
+// A bucket can have a second log on each node, whose records are dated shortly after the expiry of their keys
+// (storage/expiry_log.go), so that each becomes readable when it is due. A feed of expiry events reads those logs in
+// place of the change logs, with the same positions and resets, but never lists keys. It reports a key that has lost
+// its last value by expiry, and no key that was renewed or removed in time:
+//
+//  1. Every expiry has a record. A replica that stores an object whose values all expire writes the record in the same
+//     batch, dated no earlier than the write. That includes the objects that a rebalance copies, however old they are,
+//     because a long TTL could otherwise outlive the replicas that had its records. Hints get no record.
+//
+//  2. A key has one future record. A write that changes the expiry deletes the previous record unless that is already
+//     due, which bounds the log (law 7).
+//
+//  3. A majority decides, because the record's replica may have missed a renewal. The feed reads a majority of the
+//     primaries for each record, never from a cache, and retries if that fails (readExpiry). It skips the record if a
+//     value has outlived the record's expiry, because that value has a record of its own, or if the key was removed in
+//     time. Without a removal record, only the timestamp of a delete can show the latter.
+//
+//  4. Early records. If a record's expiry has not passed by the cluster time, its member's clock is ahead, and the feed
+//     waits. mustAwaitExpiry has the exception for a clock that is far ahead.
+//
+//  5. Removal records. A delete, or an edit that empties a document, records in its tombstone whether it has found the
+//     key live or expired, and later removals carry that over (storage/causal/removal.go). Such a delete reads a
+//     majority first even if it has a causal context, unless it holds leases or its W is below a majority.
+//
+//     If the key was live, the feed skips the records of that version and of earlier ones, and values that had already
+//     expired get no new record. Otherwise a checkout would report the expired fields of its cart, and a stale replica
+//     would report an expiry that was renewed. A value that the removal has not seen keeps its event if it is newer, or
+//     if it survives as a sibling that expires later.
+//
+//     If the key had expired, the tombstone keeps that expiry, so that the event survives a rebalance and a slow clock.
 //
 // # Sharing between consumers
 //
@@ -73,4 +121,15 @@
 // behind the buffer reads the logs itself until it has caught up.
 //
 // Shared pages omit large values. Each consumer reads those separately, within the node's memory budget, as a get does.
+//
+// # Limits
+//
+// With R = 1, a feed can deliver a write that is then lost with its node. Each join is checked against the maximum
+// clock skew alone, so if all members are replaced repeatedly by nodes whose clocks are each a little further behind, a
+// consumer that is away meanwhile can miss writes.
+//
+// A key that was deleted in time can get an expiry event if its delete has no removal record or did not see the key's
+// latest write, or if the tombstone was collected before the feed read a stale replica's record. A key can expire
+// without an event if every replica loses its record to a corrupt block. docs/limits.md describes these cases for
+// users.
 package changefeed

@@ -30,6 +30,33 @@
 // Paxos is unsafe if a voter's disk is rolled back while an instance is undecided. A node that detects a rollback stops
 // voting through Options.Abstain.
 //
+// # The cluster state
+//
+// The safety of each instance rests on a fixed set of voters, and that of the sequence on how the set changes. These
+// rules are kept by ring/voters.go and by packages admin and membership:
+//
+//  1. At most ring.MaxVoters members vote, so that a decision costs the same in a cluster of any size. A change of the
+//     voters is an ordinary version, which the previous voters decide, so no version can have two majorities.
+//
+//  2. The live member with the lowest ID replaces the voters that are leaving or stay down. A member that is down, is
+//     joining or has been declared lost never gains a vote, because it would raise the quorum without contributing to
+//     it.
+//
+//  3. A vote implies nothing else. Whether a member is joining, or has returned after a forced layout, is recorded
+//     separately, so that a member does not count as joining or lost merely because it has no vote.
+//
+//  4. A forced layout requires responses from a majority of the members that it does not declare lost, so that a few
+//     isolated nodes cannot override the cluster by listing its voters.
+//
+//  5. In a cluster with more members than voters, versions are not gossiped, because that traffic would grow with the
+//     square of its size. The proposer sends each decision to all members, and every node regularly polls a random peer
+//     in case it has missed one.
+//
+//  6. A data directory may have been cloned. A member whose RPC address differs from the one in its stored cluster
+//     state therefore first sends a handshake to that address, and stops if another process with its node ID responds.
+//     Otherwise the clone could write to live keys before gossip reveals the original. The only member of a cluster
+//     skips this, because it has no peer to write to.
+//
 // # Structure
 //
 // [Acceptor], [Round] and [LocalState] are pure: they have no I/O, clock or goroutines, and the simulation tests drive
@@ -98,4 +125,10 @@
 // If a majority of the voters is permanently lost, [Agent.Force] installs a state without a vote. It increments the
 // state's era, a counter of such recoveries, and a higher era supersedes every state of a lower one. A node whose
 // current state may contain decisions that the forced state lacks archives that state first.
+//
+// # Tests
+//
+// paxos_test.go and state_test.go test the pure parts, and sim_test.go runs them under simulated faults. agent_test.go,
+// propose_test.go, recovery_test.go and force_test.go test agents together. The rules for the voters are tested beside
+// their code, in packages ring, admin and membership.
 package consensus

@@ -14,7 +14,7 @@
 //
 // The first replica of a partition leads GC rounds, each for a bounded batch of candidate keys:
 //
-//  1. Prepare. Every replica confirms, after an fsync (protocol rule R2), that its copy of each candidate has the
+//  1. Prepare. Every replica confirms, after an fsync (protocol rule R2), that its object of each candidate has the
 //     leader's digest. All participants exchange epochs with the leader.
 //  2. Raise. Every participant persists a new, higher raised epoch. It then confirms that it has no hints
 //     for the partition, no objects of it unless it is a replica, and has not accepted a later
@@ -24,11 +24,10 @@
 //  4. Purge. Every replica deletes or prunes the candidates whose digests, checked under the key
 //     lock, are still the same.
 //
-// Step 1 shows that no replica holds an older version. Step 2 shows that no other node does, and
-// invalidates any copy that is still in flight. Step 3 covers disks that are later rolled back: such
-// a node's raised epoch is below the others' committed epoch, so its partition is quarantined
-// (see package repair). That happens in the next prepare step at the latest, before a raise could
-// hide the difference.
+// Step 1 shows that no replica holds an older version. Step 2 shows that no other node does, and invalidates any object
+// that is still in flight. Step 3 covers disks that are later rolled back: such a node's raised epoch is below the
+// others' committed epoch, so its partition is quarantined (see package repair). That happens in the next prepare step
+// at the latest, before a raise could hide the difference.
 //
 // An epoch's number is also above the timestamps of the round's candidates, and new versions get timestamps above it
 // (causal.Epoch.Floor). A key that is written again thus follows its collected versions, whatever the clocks show.

@@ -1,17 +1,21 @@
 // Package lease implements read leases, which let the first replica of a key serve gets without contacting the others.
 //
-// That replica also coordinates the key's writes (see ring.State.Primaries). It is the lease holder, and other
-// replicas are grantors. A lease covers one partition for 30 ms, or longer on a distant link (see DurationFor).
-// While it is valid, the grantor acknowledges no write that the holder may lack, so the lease counts as the
-// grantor's vote in the read quorum:
+// # Reads under a lease
+//
+// The first replica also coordinates the key's writes (see ring.State.Primaries). It is the lease holder, and other
+// replicas are grantors. A lease covers one partition for GrantDuration, or longer on a distant link (see DurationFor).
+// While it is valid, the grantor acknowledges no write that the holder may lack, so the lease counts as the grantor's
+// vote in the read quorum:
 //
 //	holder A ── request ──▶ grantor B   A times the lease from when it sends the request
 //	         ◀─── grant ───             B times it from when it receives the request
-//	get at A                            A's copy and B's lease are two of three votes
+//	get at A                            A's object and B's lease are two of three votes
 //	put at A ─── write ───▶ B           B acknowledges at once, because A has the write
-//	put at C ─── write ───▶ B           B acknowledges when the lease expires, and grants none for a second
+//	put at C ─── write ───▶ B           B acknowledges when the lease expires, and grants none for a while
 //
-// The holder renews its leases only while gets keep arriving. Without a lease, a get is an ordinary quorum read.
+// The holder renews its leases only while gets keep arriving. Without a lease, a get is an ordinary quorum read. A
+// grantor that has had to delay an ack pauses its grants on that partition, so that the further writes of another
+// coordinator need not wait.
 //
 // # Safety
 //
@@ -28,22 +32,22 @@
 //     had expired, and the get cannot have counted it.
 //
 // Case 2 requires that A still has what its root covered, so a lease is tied to A's actor ID for the partition, which
-// changes whenever A may have lost data (protocol rule R1). Case 3 requires that B remembers its grants, so a restarted node delays
-// all acks for 30 ms, or for MaxDuration if it has been granting longer leases (see longLeaseGate). It also requires
-// that the lease expires at A first (see holderValidity), so B confirms the duration, and a renewal never shortens it.
+// changes whenever A may have lost data (protocol rule R1). Case 3 requires that B remembers its grants, so a restarted
+// node delays all acks for GrantDuration, or for MaxDuration if it has been granting longer leases (see longLeaseGate).
+// It also requires that the lease expires at A first (see holderValidity), so B confirms the duration, and a renewal
+// never shortens it.
 //
 // # Writes that count a fallback
 //
 // With a sloppy quorum, coordinator C can collect W acks without B, for example its own and that of a fallback for A.
 // Delaying B's ack then does not delay the write. A quorum read at A would find the write on B, but a read under B's
 // lease would miss it. Therefore a coordinator with fewer than W acks from primary replicas also waits for each primary
-// that may have received the write, until a lease duration and a margin after it sent the write. That is 35 ms on local
-// links. C does not know the distance from A to B, so it assumes twice its own to the farthest replica. That adds two
-// cases:
+// that may have received the write, until a lease duration and a margin after it sent the write. C does not know the
+// distance from A to B, so it assumes twice its own to the farthest replica. That adds two cases:
 //
 //  4. B acknowledges during the wait, and cases 1 to 3 apply.
-//  5. B applied the write within the margin, 5 ms and a round trip, but its ack is slow or lost. The roots have differed
-//     since then, so B has not renewed the lease, and the last one has expired when the wait ends.
+//  5. B applied the write within the margin, but its ack is slow or lost. The roots have differed since then, so B has
+//     not renewed the lease, and the last one has expired when the wait ends.
 //
 // If the request times out or is canceled during the wait, or C shuts down, the write fails with an unknown outcome.
 //

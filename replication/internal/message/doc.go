@@ -24,7 +24,7 @@
 //	                 └────────────┘
 //
 // W, a uvarint, is the write quorum. The targets of a write are the primaries for which the receiver, a fallback,
-// stores a hint. Without targets, the receiver merges the object into its own copy.
+// stores a hint. Without targets, the receiver merges the object into the one that it stores.
 //
 // An ack has the prior revision only if the write requested it. From format level 3 on, a conditional write has a ballot
 // (timestamp 8B, actor 8B, operation ID 16B) before its object. Its prepare request is the ballot followed by a read,

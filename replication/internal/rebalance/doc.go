@@ -10,7 +10,7 @@
 //	wait     old set     old set          the new replicas respond and have capacity for a copy
 //	copy     old set     both sets        they have merged the data of the old replicas
 //	switch   new set     both sets        the old replicas have installed this phase
-//	drop     new set     new set          the former replicas have deleted their copies
+//	drop     new set     new set          the former replicas have deleted their objects
 //
 // "The old replicas" means every old replica that is up, and at least a majority of the old set.
 // That majority is what makes the copy complete. A source installs the copy phase before it reads,
@@ -18,17 +18,30 @@
 // that was acknowledged by a majority either reached one of the sources before it was read, or
 // needed W acks from the new set as well.
 //
-// In the copy phase, a joining replica fetches all objects from the nearest source, and ingests them
-// as sstables (see storage.Store.Merge). It then sends its Merkle leaves to each further source,
-// receives the digests in the leaves that differ, and fetches the objects that differ. From each
-// source it finally imports the promises to conditional writes (package ballot). Its progress
-// survives a restart. If the replica set shrinks, the remaining replicas do the same, but compare leaves
-// with every source.
+// # Copying a partition
 //
-// A node that still has objects of a partition that it no longer replicates, called leftovers,
-// compares them with all current replicas, by leaves and then by digests, and pushes the objects that
-// they lack. The replicas fsync before they respond (protocol rule R2), and only then is the range deleted.
-// No write can arrive in the range in the meantime, because the node no longer accepts writes for it.
+// In the copy phase, a joining replica fetches all objects from the nearest source, and ingests them as sstables (see
+// storage.Store.Merge). It then sends its Merkle leaves to each further source, receives the digests in the leaves that
+// differ, and fetches the objects that differ. From each source it finally imports the promises to conditional writes
+// (package ballot). Its progress survives a restart. If the replica set shrinks, the remaining replicas do the same,
+// but compare leaves with every source.
+//
+// Claim: the joining replica ends with everything that its sources had, and with every write that it has received
+// meanwhile. Each of the two shortcuts has a rule for that:
+//
+//  1. An ingested sstable hides the earlier writes of its keys instead of merging with them. Only keys that are absent
+//     locally are therefore ingested, and the others are merged by ordinary writes. storage/ingest.go keeps writers
+//     away from the ingested keys meanwhile, and checks the cluster state and the GC epoch under a key lock (protocol
+//     rules R3 and R5).
+//
+//  2. When two nodes compare their data, in the copy phase or in the drop phase, a segment is skipped only if both have
+//     the same Merkle leaf for it. If a node has no leaves to offer, every key is compared. Otherwise a write that the
+//     first source had missed could be lost.
+//
+// A node that still has objects of a partition that it no longer replicates, called leftovers, compares them with all
+// current replicas, by leaves and then by digests, and pushes the objects that they lack. The replicas fsync before
+// they respond (protocol rule R2), and only then is the range deleted. No write can arrive in the range in the
+// meantime, because the node no longer accepts writes for it.
 //
 //	joining ── page(cursor, leaves?) ──▶ old       former  ── lack(digests) ──▶ current
 //	replica ◀─ rows, more ────────────── replica   replica ◀─ missing rows ──── replica

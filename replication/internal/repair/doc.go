@@ -24,11 +24,10 @@
 //
 // # Rolled-back disks
 //
-// This is the last part of R5, safe garbage collection. A node that is restored from an old disk
-// image may hold values whose tombstones the other replicas have since collected, so serving its
-// data would resurrect them. The data cannot be discarded either, because it may include the only
-// copy of a write. The node detects the rollback when its GC epoch for a partition is behind
-// another member's committed epoch (see package gc). It then quarantines the partition
+// This is the last part of R5, safe garbage collection. A node that is restored from an old disk image may hold values
+// whose tombstones the other replicas have since collected, so serving its data would resurrect them. The data cannot
+// be discarded either, because it may include a write that no other node has. The node detects the rollback when its GC
+// epoch for a partition is behind another member's committed epoch (see package gc). It then quarantines the partition
 // (storage.Epochs.Fenced) and recovers it in four steps:
 //
 //  1. Move the partition's objects and hints into a quarantine set, where henge salvage can inspect

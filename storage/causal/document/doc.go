@@ -27,6 +27,51 @@
 // last. Counters are added to a register that holds an integer, and members are appended to a register that holds an
 // array.
 //
-// Each entry can have its own expiry. A renewal changes that in place, or replaces only the expiry entry if the document
-// expires as a whole. Either way it creates no entry with contents, so it cannot undo or repeat a concurrent write.
+// # Document expiry
+//
+// A bucket's TTL scope says what expires. In the scope "field", each entry has its own expiry. In the scope "document",
+// one expiry entry holds the expiry of the whole document. Replicas can miss renewals, so they can disagree about what
+// has expired:
+//
+//	n1:  put, expires at 100 ── renewal to 200 ───────────────────────┐
+//	n2:  put, expires at 100 ─────────────────── at 150, an update ───┴─▶ merged: no field is lost
+//
+// Claim: a renewal undoes or repeats no concurrent write (rule 1), and a write on a replica that has missed a renewal
+// does not undo it (rules 2, 3 and 5). A document that really has expired stays expired (rule 4).
+//
+//  1. A renewal changes no contents. It creates no entry that has a value, because a new entry would count increments
+//     twice, and would undo concurrent sets and removals. In the scope "field", each entry keeps its dot and timestamp,
+//     and gets the new expiry and a higher operation ID, which a merge prefers. Puts and restores change the expiry of
+//     unchanged fields in the same way (expiry.go).
+//
+//  2. Expiry is not a removal. An update keeps the entries that have recently expired, unless it replaces or removes
+//     their field, because another replica may have renewed them (expired.go).
+//
+//  3. One expiry per document. In the scope "document", every write replaces the expiry entry. A write without a TTL
+//     gives the new entry the expiry and the timestamp of the old one. It therefore loses against a concurrent renewal,
+//     and its fields still expire if they survive a concurrent delete.
+//
+//  4. Successive documents. In the scope "document", each entry records the cluster time of its write, and expires with
+//     the document that existed then. Otherwise a new cart under the same key would revive the items of an expired one.
+//     Expiry entries whose periods overlap belong to one document, and the one with the latest timestamp wins
+//     (causal.Lifetimes).
+//
+//  5. Inherited expiry. The read-modify-write of every client sends the expiry that it has read, both as the new expiry
+//     and as the condition If-Expires-At. In the scope "document", the coordinator gives such a put the bucket's
+//     default TTL if that ends later, and otherwise treats it as a write without a TTL. If it set the old expiry again,
+//     the document would expire while in use, and the new timestamp would undo a concurrent renewal.
+//
+// # Limits
+//
+// Rule 2 keeps expired entries only for Writer.Grace and up to maxExpiredBytes, so a replica that misses a renewal for
+// longer can remove renewed fields.
+//
+// A coordinator whose clock is ahead can begin a document before the previous one has expired for the other nodes.
+// Until it has, a get returns the fields of both. Scans and feeds return only the new document, because a consumer or a
+// backup would otherwise keep the old fields.
+//
+// # Tests
+//
+// expiry_test.go, renewal_test.go and lifetime_test.go check the rules of expiry. document_test.go and counter_test.go
+// check the merge, and duplicates_test.go and replaced_test.go the entries of retried writes.
 package document
