@@ -40,6 +40,7 @@ type measurement struct {
 	CPUNodes   float64 `json:"nodes_cpu_us_per_request"`
 	CPULoad    float64 `json:"load_cpu_us_per_request"`
 	Memory     int64   `json:"memory_bytes"`                 // summed over all nodes
+	PeakMemory int64   `json:"peak_memory_bytes,omitempty"`  // of the largest node, since it started
 	Offered    float64 `json:"offered_per_second,omitempty"` // -goodput only
 	Failed     int64   `json:"failed"`
 	Failure    string  `json:"commonest_failure,omitempty"`
@@ -53,7 +54,7 @@ type benchmark struct {
 	points        []measurement
 	failovers     []measurement
 	goodputs      []measurement
-	blocks        []block // results of -latency
+	blocks        []block // results of -latency and -catalogue
 	growthResults []growthResult
 	idleResults   []idleResult
 }
@@ -232,6 +233,7 @@ func newMeasurement(r loadgen.Result) measurement {
 		default:
 			p.CPUNodes += u.CPU
 			p.Memory += u.Resident
+			p.PeakMemory = max(p.PeakMemory, u.Peak)
 		}
 	}
 	return p

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,127 +18,124 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// catalogueDefaults replace the defaults of other flags when -catalogue is set. The values are a little more than five
-// times catalogueMemoryMiB.
-var catalogueDefaults = []string{"-systems", hengeCommand, "-keys", "105300", "-size", "10240", "-seconds", "12", "-warm-up", "0"}
+// catalogueDefaults replace the defaults of other flags when -catalogue is set. With -keys 0, -multiple decides the number
+// of keys.
+var catalogueDefaults = []string{"-systems", hengeCommand, "-keys", "0", "-size", "10240", "-seconds", "8", "-warm-up", "0.25", "-rounds", "10", "-void"}
 
 const (
 	catalogueMemoryMiB = 192 // the least that "henge serve" accepts
-	// The open loop lasts openLoopFactor times as long as the closed ones, because only one request in 20 is a put.
-	openLoopFactor = 3
-	fsyncProbeRate = 100 // per second
+	// catalogueUtilization is the rate of an open loop, as a fraction of the capacity.
+	catalogueUtilization = 1.0 / 3
 	// evictionInterval is short enough that the page cache holds only a few percent of the data.
 	evictionInterval = time.Second
+	// probeReadBytes is a value of 10 KiB, rounded up to whole pages.
+	probeReadBytes = 12 << 10
 )
 
-// figure is one result of -catalogue.
+// figure is one result of -catalogue, other than a latency.
 type figure struct {
-	Name  string  `json:"name"`
-	Value float64 `json:"value"`
+	System string  `json:"system"`
+	Name   string  `json:"name"`
+	Value  float64 `json:"value"`
 }
 
-// catalogueRun measures a Henge cluster whose data exceeds its memory.
+// catalogueRun measures Henge clusters whose data exceeds their memory.
 type catalogueRun struct {
 	*benchmark
-	c       *cluster
-	t       target
+	dataDir string
+	running clusterSet
 	figures []figure
 }
 
-// measureCatalogue runs the catalogue workload and writes its results.
-func (b *benchmark) measureCatalogue(ctx context.Context, sys system) (err error) {
-	dir := filepath.Join(b.dir, "catalogue")
-	c, err := startCluster(ctx, sys, dir, "--memory-mib", strconv.Itoa(catalogueMemoryMiB))
-	if err != nil {
-		return err
-	}
+// measureCatalogue stores every key in each of the chosen systems, measures their latency in interleaved blocks, and then
+// overwrites every key. It writes the results that it has even after a failure.
+func (b *benchmark) measureCatalogue(ctx context.Context, chosen []system) (err error) {
+	m := &catalogueRun{benchmark: b, dataDir: filepath.Join(b.dir, "catalogue"), running: clusterSet{}}
 	defer func() {
-		err = errors.Join(err, c.stop())
+		err = errors.Join(err, m.running.stop(), m.writeReport())
 		if err == nil {
-			err = os.RemoveAll(dir)
+			err = os.RemoveAll(m.dataDir)
 		}
 	}()
 
-	t, err := sys.accessPaths[0].open(ctx, c.config)
-	if err != nil {
-		return err
-	}
-	m := &catalogueRun{benchmark: b, c: c, t: t}
-	err = m.measureWrites(ctx)
-	if err == nil {
-		err = m.withoutPageCache(ctx, m.measureReads)
-	}
-	return errors.Join(err, t.Close(), m.writeFigures())
-}
-
-func (m *catalogueRun) record(name string, value float64) {
-	m.figures = append(m.figures, figure{name, value})
-	m.logf("%s: %s", name, formatFigure(value))
-}
-
-// runPhase runs one load, and records its rate and its failures.
-func (m *catalogueRun) runPhase(ctx context.Context, phase string, l loadgen.Load) (loadgen.Result, error) {
-	l.Processes = m.c.processes()
-	l.Seed += uint64(len(m.figures)) // or a phase would find the previous one's keys in the caches
-	r, err := loadgen.Run(ctx, m.t, l)
-	if err := errors.Join(err, context.Cause(ctx)); err != nil {
-		return r, fmt.Errorf("%s: %w", phase, err)
-	}
-
-	p := newMeasurement(r)
-	if p.Unmeasured != "" {
-		return r, fmt.Errorf("%s: cannot measure the nodes: %s", phase, p.Unmeasured)
-	}
-	m.record(phase+": requests per second", p.Rate)
-	m.record(phase+": failed requests", float64(p.Failed))
-	return r, nil
-}
-
-// measureWrites stores every key, and then overwrites random keys. The bytes that each phase writes include the
-// compactions that follow it.
-func (m *catalogueRun) measureWrites(ctx context.Context) error {
-	inserts, err := loadgen.Known.Find("load")
-	if err != nil {
-		return err
-	}
-	pids := m.c.nodePIDs()
-	before, err := readUsage(pids)
-	if err != nil {
-		return err
-	}
-
-	for _, phase := range []struct {
-		name     string
-		workload loadgen.Workload
-	}{{"new keys", inserts}, {"overwrites", puts}} {
-		l := m.newLoad(phase.workload, m.maxClients())
-		l.WarmUp = 0
-		if phase.workload.Fills() {
-			l.Duration = 0 // until all keys are stored
-		}
-		r, err := m.runPhase(ctx, phase.name, l)
+	for _, sys := range chosen {
+		c, err := startCluster(ctx, sys, filepath.Join(m.dataDir, sys.name), "--memory-mib", strconv.Itoa(catalogueMemoryMiB))
 		if err != nil {
 			return err
 		}
+		m.running[sys.name] = c
 
-		after, err := waitIdle(ctx, pids)
-		if err != nil {
+		if err := m.putEveryKey(ctx, c, "new keys"); err != nil {
 			return err
 		}
-		bytesPut := float64(r.Count()) * float64(m.size)
-		m.record(phase.name+": bytes written per byte put, on each node", float64(after.writtenBytes-before.writtenBytes)/nodes/bytesPut)
-		before = after
+	}
+
+	// A noisy host spoils the latencies, but not the byte counts of the last phase.
+	err = m.withoutPageCache(ctx, func(ctx context.Context) error { return m.measureMixes(ctx, chosen) })
+	if err != nil && !errors.Is(err, errTooNoisy) {
+		return err
+	}
+	for _, sys := range chosen {
+		err = errors.Join(err, m.putEveryKey(ctx, m.running[sys.name], "overwrites"))
+	}
+	return err
+}
+
+func (m *catalogueRun) record(c *cluster, name string, value float64) {
+	m.figures = append(m.figures, figure{c.sys.accessPaths[0].name, name, value})
+	m.logf("%s, %s: %s", c.sys.name, name, formatFigure(value))
+}
+
+// runPhase runs a closed loop, waits for its compactions, and records its rate, its failures and the nodes' memory.
+func (m *catalogueRun) runPhase(ctx context.Context, c *cluster, phase string, l loadgen.Load) (slice, error) {
+	t, err := c.sys.accessPaths[0].open(ctx, c.config)
+	if err != nil {
+		return slice{}, err
+	}
+
+	// Each phase gets its own seed, or it would find the previous one's keys in the caches. The seeds of the blocks count
+	// upwards, so these count downwards.
+	l.Seed -= uint64(len(m.figures) + 1)
+	s, err := measureSlice(ctx, c, t, l)
+	switch err := errors.Join(err, t.Close()); {
+	case err != nil:
+		return s, fmt.Errorf("%s, %s: %w", c.sys.name, phase, err)
+	case s.Unmeasured != "":
+		return s, fmt.Errorf("%s, %s: cannot measure the nodes: %s", c.sys.name, phase, s.Unmeasured)
+	case s.Rate == 0:
+		return s, fmt.Errorf("%s, %s: no request succeeded: %s", c.sys.name, phase, s.Failure)
+	}
+
+	m.record(c, phase+": requests per second", s.Rate)
+	m.record(c, phase+": failed requests", float64(s.Failed))
+	m.record(c, phase+": peak resident MiB of a node so far", float64(s.PeakMemory)/(1<<20))
+	return s, nil
+}
+
+// putEveryKey puts each key once, and records the bytes written and the disk space, including those of the WAL and of the
+// compactions that follow.
+func (m *catalogueRun) putEveryKey(ctx context.Context, c *cluster, phase string) error {
+	l := m.newLoad(loadgen.Workload{Name: phase, Choice: loadgen.Uniform}, m.maxClients())
+	l.Workload.Shares[loadgen.Insert] = 100
+	l.WarmUp = 0
+	l.Duration = 0 // until all keys are stored
+	s, err := m.runPhase(ctx, c, phase, l)
+	if err != nil {
+		return err
 	}
 
 	var diskBytes int64
-	err = walkFiles(m.c.dir, func(f *os.File) error {
+	err = walkFiles(c.dir, func(f *os.File) error {
 		info, err := f.Stat()
 		if err == nil {
 			diskBytes += info.Size()
 		}
 		return err
 	})
-	m.record("bytes on disk per byte stored, on each node", float64(diskBytes)/nodes/float64(m.keys)/float64(m.size))
+
+	storedBytes := nodes * float64(m.keys) * float64(m.size)
+	m.record(c, phase+": bytes written per byte put, on each node", float64(s.WrittenBytes)/storedBytes)
+	m.record(c, phase+": bytes on disk per byte stored, on each node", float64(diskBytes)/storedBytes)
 	return err
 }
 
@@ -144,11 +143,11 @@ func (m *catalogueRun) measureWrites(ctx context.Context) error {
 // would hold all data in the machine's spare memory.
 func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(context.Context) error) error {
 	evict := func() error {
-		return walkFiles(m.c.dir, func(f *os.File) error {
+		return walkFiles(m.dataDir, func(f *os.File) error {
 			if filepath.Ext(f.Name()) != ".sst" {
 				return nil
 			}
-			return evictPages(f)
+			return evictPages(f.Fd())
 		})
 	}
 	if err := evict(); err != nil {
@@ -175,94 +174,73 @@ func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(contex
 	return group.Wait()
 }
 
-// measureReads finds the capacity at 95% reads, and then measures latency at a third of it, beside a probe of the disk.
-func (m *catalogueRun) measureReads(ctx context.Context) (err error) {
-	capacity, err := m.runPhase(ctx, "95% reads, closed loop", m.newLoad(reads, m.maxClients()))
-	if err != nil {
-		return err
-	}
-	if capacity.Count() == 0 {
-		return errors.New("cannot measure the capacity: no request succeeded")
-	}
-	pids := m.c.nodePIDs()
-	before, err := waitIdle(ctx, pids)
-	if err != nil {
-		return err
-	}
-
-	file, err := createFloorFile(filepath.Join(m.c.dir, "probe"))
+// measureMixes measures the capacity at 95% and at 50% reads, and then the latency at a third of it. All systems are
+// offered the same rates, which follow from the lowest capacity.
+func (m *catalogueRun) measureMixes(ctx context.Context, chosen []system) (err error) {
+	file, err := createFloorFile(filepath.Join(m.dataDir, "probe"))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 
-	// Both loads run at the same time, so that the probe shares the disk with the nodes' compactions.
-	const phase = "95% reads, open loop"
-	l := m.newLoad(reads, spareClients*m.maxClients())
-	l.Rate = capacity.Rate() / 3
-	l.WarmUp = 0
-	l.Duration *= openLoopFactor
-	probeLoad := l
-	probeLoad.Workload = puts
-	probeLoad.Rate = fsyncProbeRate
-
-	var served, probed loadgen.Result
-	var group errgroup.Group
-	group.Go(func() (err error) {
-		served, err = m.runPhase(ctx, phase, l)
-		return err
-	})
-	group.Go(func() (err error) {
-		probed, err = loadgen.Run(ctx, fsyncProbe{file}, probeLoad)
-		return err
-	})
-	if err := group.Wait(); err != nil {
-		return err
-	}
-
-	for _, op := range served.Ops {
-		m.recordLatency(fmt.Sprintf("%s: %s", phase, op.Op), loadgen.Result{Ops: []loadgen.OpResult{op}})
-	}
-	m.recordLatency(phase+": fsync of the disk", probed)
-
-	after, err := readUsage(pids)
-	if err != nil {
-		return err
-	}
-	m.record(phase+": KiB read from disk per request", float64(after.diskBytes-before.diskBytes)/1024/float64(max(served.Count(), 1)))
-
-	var peak int64
-	for _, u := range served.Use {
-		if u.Name != loadName {
-			peak = max(peak, u.Peak)
+	for _, w := range []loadgen.Workload{reads, mixed} {
+		capacity := math.Inf(1)
+		for _, sys := range chosen {
+			s, err := m.runPhase(ctx, m.running[sys.name], w.Name+", closed loop", m.newLoad(w, m.maxClients()))
+			if err != nil {
+				return err
+			}
+			capacity = min(capacity, s.Rate)
 		}
+		m.openLoops = append(m.openLoops, openLoop{workload: w, rate: capacity * catalogueUtilization, seconds: m.seconds})
 	}
-	m.record("peak resident MiB of a node, in all phases", float64(peak)/(1<<20))
-	return nil
+
+	return m.runBlocks(chosen, func(order []system) (block, error) {
+		return m.measureBlock(ctx, order, m.running, func() (probe, error) { return m.probeDisk(ctx, file) })
+	})
 }
 
-func (m *catalogueRun) recordLatency(subject string, r loadgen.Result) {
-	h := newHistogram(r)
-	m.record(subject+", p50 ms", h.percentile(50)/1e3)
-	m.record(subject+", p99 ms", h.percentile(99)/1e3)
+// probeDisk measures reads and fsyncs of the given file, and how much the nodes read and write meanwhile.
+func (m *catalogueRun) probeDisk(ctx context.Context, file vfs.File) (probe, error) {
+	// A file system discards the blocks of deleted sstables only when it commits its journal. That is the nodes' work, so
+	// it must precede the probe.
+	pids := m.running.nodePIDs()
+	before, err := readUsage(pids)
+	if err := errors.Join(err, syncFileSystem(file.Fd()), evictPages(file.Fd())); err != nil {
+		return probe{}, fmt.Errorf("prepare the probe of the disk: %w", err)
+	}
+
+	p, err := m.probeMachine(ctx, diskProbe{file}, mixed, pids)
+	after, usageErr := readUsage(pids)
+	p.NodeBytes = after.diskBytes - before.diskBytes + after.writtenBytes - before.writtenBytes
+	return p, errors.Join(err, usageErr)
 }
 
-func (m *catalogueRun) writeFigures() error {
-	setup := fmt.Sprintf("Three nodes with --memory-mib %d and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, "+
-		"values of %d bytes. Closed loops have %d clients and last %g s; the open loop runs at a third of the capacity for %g s.",
-		catalogueMemoryMiB, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, m.keys, m.size, m.maxClients(), m.seconds, openLoopFactor*m.seconds)
-	raw, err := json.MarshalIndent(map[string]any{"conditions": setup, "figures": m.figures}, "", "  ")
+// diskProbe is a target whose get reads a random part of a file, and whose put overwrites the start of the file and calls
+// fdatasync.
+type diskProbe struct{ file vfs.File }
 
-	table := formatTable([]string{"figure", "value"}, m.figures, func(f figure) []string { return []string{f.Name, formatFigure(f.Value)} })
-	return errors.Join(err, m.writeFiles(setup+"\n\n"+table, map[string][]byte{"catalogue.json": raw}, "catalogue.md"))
+func (p diskProbe) Get(context.Context, string) error {
+	_, err := p.file.ReadAt(make([]byte, probeReadBytes), rand.Int64N(floorFileBytes/probeReadBytes)*probeReadBytes)
+	return err
 }
 
-// fsyncProbe is a target whose put overwrites the start of a file and calls fdatasync.
-type fsyncProbe struct{ file vfs.File }
-
-func (p fsyncProbe) Get(context.Context, string) error { return errors.ErrUnsupported }
-
-func (p fsyncProbe) Put(_ context.Context, _ string, value []byte) error {
+func (p diskProbe) Put(_ context.Context, _ string, value []byte) error {
 	_, err := p.file.WriteAt(value, 0)
 	return errors.Join(err, p.file.SyncData())
+}
+
+// writeReport writes the figures, the pooled latencies, and every block with its probes.
+func (m *catalogueRun) writeReport() error {
+	setup := fmt.Sprintf("%s Each node has --memory-mib %d. Closed loops have %d clients.", m.describeLatencySetup(), catalogueMemoryMiB, m.maxClients())
+	rows := m.latencyRows()
+	raw, err := json.Marshal(map[string]any{"conditions": setup, "figures": m.figures, "summary": rows, "blocks": m.blocks})
+
+	text := strings.Join([]string{
+		setup + "\n",
+		formatTable([]string{"system", "figure", "value"}, m.figures, func(f figure) []string { return []string{f.System, f.Name, formatFigure(f.Value)} }),
+		formatTable(latencyHeading, rows, latencyRow.cells),
+		formatTable(blockHeading, m.blocks, block.cells),
+	}, "\n")
+	return errors.Join(err, m.writeFiles(text, map[string][]byte{"catalogue.json": raw}, "catalogue.md"))
 }

@@ -1,10 +1,9 @@
 package main
 
-import (
-	"os"
-
-	"golang.org/x/sys/unix"
-)
+import "golang.org/x/sys/unix"
 
 // evictPages removes the clean pages of a file from the page cache.
-func evictPages(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+func evictPages(fd uintptr) error { return unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED) }
+
+// syncFileSystem commits all changes to the file system that holds a file.
+func syncFileSystem(fd uintptr) error { return unix.Syncfs(int(fd)) }

@@ -2,11 +2,10 @@
 
 package main
 
-import (
-	"errors"
-	"os"
-)
+import "errors"
 
-func evictPages(*os.File) error {
-	return errors.New("files can be evicted from the page cache only on Linux")
-}
+var errLinuxOnly = errors.New("the page cache can be controlled only on Linux")
+
+func evictPages(uintptr) error { return errLinuxOnly }
+
+func syncFileSystem(uintptr) error { return errLinuxOnly }

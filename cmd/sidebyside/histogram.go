@@ -17,6 +17,16 @@ type histogram map[int64]int64
 // of a system that sheds load.
 const failedMicros = 1_000_000_000
 
+// newHistograms returns a histogram for each operation that occurred. The operation of an unsent request is unknown, so it
+// counts in all of them.
+func newHistograms(r loadgen.Result) map[string]histogram {
+	all := make(map[string]histogram)
+	for _, op := range r.Ops {
+		all[op.Op.String()] = newHistogram(loadgen.Result{Ops: []loadgen.OpResult{op}, Unsent: r.Unsent})
+	}
+	return all
+}
+
 func newHistogram(r loadgen.Result) histogram {
 	h := histogram{}
 	for _, bar := range r.Latencies().Distribution() {

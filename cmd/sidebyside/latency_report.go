@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/hengedb/henge/internal/chart"
 )
 
@@ -18,9 +19,10 @@ const (
 	maxMachineShare = 0.6
 )
 
-// latencyRow summarizes one load on one system. Latencies are pooled, and the other figures are medians of the slices.
+// latencyRow summarizes one operation of one load on one system. Latencies are pooled, and the other figures are medians of the slices.
 type latencyRow struct {
 	medianRow
+	Op            string   `json:"operation"`
 	PooledP50     float64  `json:"pooled_p50_us"`
 	PooledP99     estimate `json:"pooled_p99_us"`
 	FloorP99      float64  `json:"floor_p99_us"` // under the same load in the same blocks; 0 if it was not measured
@@ -30,14 +32,16 @@ type latencyRow struct {
 	DiskReadBytes float64  `json:"disk_bytes_read_per_request"`
 }
 
-// latencyRows returns a row for each load and system that has a slice in a valid block.
+// latencyRows returns a row for each load, system and operation that has a slice in a valid block.
 func (b *benchmark) latencyRows() (rows []latencyRow) {
 	for _, loop := range b.openLoops {
 		floor, _ := b.findSlices(floorName, loop.String())
 		for _, path := range allAccessPaths() {
 			valid, all := b.findSlices(path.name, loop.String())
-			if len(valid) > 0 {
-				rows = append(rows, newLatencyRow(valid, all, floor))
+			for _, op := range loadgen.Ops() {
+				if len(valid) > 0 && loop.workload.Shares[op] > 0 {
+					rows = append(rows, newLatencyRow(op.String(), valid, all, floor))
+				}
 			}
 		}
 	}
@@ -60,11 +64,12 @@ func (b *benchmark) findSlices(system, load string) (valid, all []slice) {
 	return valid, all
 }
 
-func newLatencyRow(valid, all, floor []slice) latencyRow {
-	latenciesOf := func(s slice) histogram { return s.Latencies }
+func newLatencyRow(op string, valid, all, floor []slice) latencyRow {
+	latenciesOf := func(s slice) histogram { return s.Latencies[op] }
 	latencies := mapSlices(valid, latenciesOf)
 	return latencyRow{
 		medianRow:     newMedianRow(mapSlices(valid, func(s slice) measurement { return s.measurement })),
+		Op:            op,
 		PooledP50:     pool(latencies).percentile(50),
 		PooledP99:     bootstrap(latencies, func(h histogram) float64 { return h.percentile(99) }),
 		FloorP99:      pool(mapSlices(floor, latenciesOf)).percentile(99),
@@ -75,7 +80,7 @@ func newLatencyRow(valid, all, floor []slice) latencyRow {
 	}
 }
 
-func mapSlices[T any](all []slice, field func(slice) T) []T {
+func mapSlices[S, T any](all []S, field func(S) T) []T {
 	fields := make([]T, len(all))
 	for i, s := range all {
 		fields[i] = field(s)
@@ -84,7 +89,7 @@ func mapSlices[T any](all []slice, field func(slice) T) []T {
 }
 
 var latencyHeading = []string{
-	"system", "load", "p50 ms", "p99 ms", "floor's p99 ms", "% within 10 ms", "p99 ms with void blocks", "CPU µs of nodes", "cores", "disk bytes read", "failed",
+	"system", "load", "operation", "p50 ms", "p99 ms", "floor's p99 ms", "% within 10 ms", "p99 ms with void blocks", "CPU µs of nodes", "cores", "disk bytes read", "failed",
 }
 
 func (r latencyRow) cells() []string {
@@ -99,10 +104,25 @@ func (r latencyRow) cells() []string {
 		floor = fmt.Sprintf("%s (ratio %.1f)", formatMillis(r.FloorP99), p99.Value/r.FloorP99)
 	}
 	return []string{
-		r.System, r.Load, formatMillis(r.PooledP50),
+		r.System, r.Load, r.Op, formatMillis(r.PooledP50),
 		fmt.Sprintf("%s (%s to %s)", formatMillis(p99.Value), formatMillis(p99.Low), formatMillis(p99.High)), floor,
 		fmt.Sprintf("%.2f (%.2f to %.2f)", within.Value, within.Low, within.High),
 		formatMillis(r.P99WithVoid), fmt.Sprintf("%.0f", r.CPUNodes), cores, fmt.Sprintf("%.0f", r.DiskReadBytes), fmt.Sprint(r.Failed),
+	}
+}
+
+var blockHeading = []string{"void", "slices", "probes"}
+
+func (measured block) cells() []string {
+	describeSlice := func(s slice) string {
+		return fmt.Sprintf("%s, %s: p99 of gets %s ms and of puts %s ms, %d MiB written, of which %d after the load", s.System, s.Load,
+			formatMillis(s.Latencies[loadgen.Get.String()].percentile(99)), formatMillis(s.Latencies[loadgen.Put.String()].percentile(99)),
+			s.WrittenBytes>>20, s.LateBytes>>20)
+	}
+	return []string{
+		fmt.Sprint(measured.Void),
+		strings.Join(mapSlices(measured.Slices, describeSlice), "<br>"),
+		strings.Join(mapSlices(measured.Probes, probe.String), "<br>"),
 	}
 }
 

@@ -58,7 +58,7 @@ func TestLatency_ReusesPreloadedKeys(t *testing.T) {
 			t.Errorf("invocation %d stored keys: %v", invocation+1, stored)
 		}
 	}
-	for name, want := range map[string]string{"latency.md": "| floor | 100 gets/s |", "latency-put.svg": ">Henge<", "latency-get.svg": ">floor<"} {
+	for name, want := range map[string]string{"latency.md": "| floor | 100 gets/s | get |", "latency-put.svg": ">Henge<", "latency-get.svg": ">floor<"} {
 		if got, err := os.ReadFile(filepath.Join(o.out, name)); err != nil || !strings.Contains(string(got), want) {
 			t.Errorf("%s lacks %q, %v:\n%s", name, want, err, got)
 		}

@@ -47,14 +47,14 @@ type options struct {
 	goodput     bool
 	embedded    bool
 	catalogue   bool
-	void        bool // whether -latency voids noisy blocks
+	void        bool // whether noisy blocks are void
 	seconds     float64
 	warmUp      float64
 	keys        int
 	size        int
 	seed        uint64
 	datasets    []datasetSize // sizes for -growth
-	openLoops   []openLoop    // loads for -latency; the closed-loop workloads run if neither is set
+	openLoops   []openLoop    // loads for -latency; -catalogue derives its own from the capacity
 	port        int           // first port for -latency
 	dir         string        // for data and logs
 	out         string        // for the results
@@ -67,9 +67,9 @@ type options struct {
 var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "50000", "-rounds", "10", "-warm-up", "0.25"}
 
 func (o *options) defineFlags(flags *flag.FlagSet) {
-	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency, of valid blocks")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency and -catalogue, of valid blocks")
 	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
-	flags.BoolVar(&o.void, "void", false, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
+	flags.BoolVar(&o.void, "void", false, "with -latency and -catalogue, probe the machine between slices, and repeat the blocks in which it was noisy")
 	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
 	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 2 and 4 times each system's capacity instead")
 	flags.BoolVar(&o.putsOnly, "puts-only", false, "leave out the workloads with reads, and failover")
@@ -101,6 +101,7 @@ func parseFlags(args []string) (o options, err error) {
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
 	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
 	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
+	multiple := flags.Float64("multiple", 5, "with -catalogue and without -keys, the size of a node's data as a multiple of its memory")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
@@ -123,6 +124,10 @@ func parseFlags(args []string) (o options, err error) {
 	}
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unexpected arguments %q: only flags are accepted", flags.Args())
+	}
+
+	if o.catalogue && o.keys == 0 {
+		o.keys = int(*multiple * (catalogueMemoryMiB << 20) / float64(max(o.size, 1)))
 	}
 
 	o.systems = strings.Split(*chosen, ",")
@@ -171,8 +176,8 @@ func (o options) validate() error {
 		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
 	case modes > 1:
 		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded and -catalogue cannot be combined")
-	case o.catalogue && !slices.Equal(o.systems, []string{hengeCommand}):
-		return errors.New("-catalogue measures only one Henge cluster: leave out -systems and -before, and choose its binary with -henge")
+	case o.catalogue && slices.ContainsFunc(o.systems, func(name string) bool { return name != hengeCommand && name != hengeBefore }):
+		return errors.New("-catalogue measures only Henge: leave out -systems, and choose its binaries with -henge and -before")
 	}
 
 	for _, name := range o.systems {
@@ -220,7 +225,7 @@ func run(ctx context.Context, args []string) (err error) {
 	}
 
 	if b.catalogue {
-		return b.measureCatalogue(ctx, chosen[0])
+		return b.measureCatalogue(ctx, chosen)
 	}
 	if len(b.datasets) > 0 {
 		failed := b.measureGrowth(ctx, chosen)

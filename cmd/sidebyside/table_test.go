@@ -71,7 +71,7 @@ func TestParseFlags_Validation(t *testing.T) {
 		"-systems riak": "riak", "-clients many": "-clients", "-clients 0": "0 clients", "-rounds 0": "-rounds", "-seconds 0": "duration", "now": "now",
 		"-peer-rounds 4": "-peer-rounds", "-latency -growth 10": "combined", "-latency -rates scan:5": "scan", "-latency -rates put": "RATE",
 		"-latency -rates put:0": "positive", "-latency -rates get:5:NaN": "positive",
-		"-embedded -goodput": "combined", "-catalogue -systems etcd": "only one Henge cluster",
+		"-embedded -goodput": "combined", "-catalogue -systems etcd": "only Henge", "-catalogue -multiple 0": "0 keys",
 	} {
 		if _, err := parseFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error that names %s", line, err, want)
