@@ -34,7 +34,7 @@ func exemptionCitations() map[allowance]string {
 		needsRetry:    "A single attempt can fail",
 		clientFault:   "The client must reach one of them",
 		unseenContext: "covers writes that only an unreachable node has",
-		overload:      "It can still report [overload]",
+		overload:      "A call can still report [overload]",
 	}
 }
 
