@@ -13,8 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// The manual's shopping cart examples run verbatim, and each merges two concurrent writes. Package
-// jepsen/internal/clients runs those in Python and JavaScript.
+// The manual's shopping cart examples run verbatim, and each merges two concurrent writes.
 func TestManual_CartExamples(t *testing.T) {
 	must.SkipUnlessLong(t)
 	t.Parallel()

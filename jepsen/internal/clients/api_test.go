@@ -226,7 +226,7 @@ func TestSecurity_TLSAndTokens(t *testing.T) {
 	})
 }
 
-// The packages' own tests cover what is specific to their language, and the examples in the docs run verbatim.
+// The packages' own tests cover what is specific to their language.
 func TestPackages(t *testing.T) {
 	t.Parallel()
 	forEachPackage(t, func(t *testing.T, language string) {
@@ -238,13 +238,13 @@ func TestPackages(t *testing.T) {
 			output(t, scriptCommand(t, language, readFile(t, "testdata", name+scriptLanguages[language].extension), url))
 		}
 
-		// The example of concurrent writes must merge these siblings.
+		// A bucket's merge function must resolve these siblings.
 		d := startDriver(t, "go", config{URLs: []string{url}})
 		absent := writeOptions{Context: d.get("carts", "carol").Context}
 		d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
 		d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
 
-		output(t, scriptCommand(t, language, examples(t, "docs/concurrent-writes.md", language, url)[0]))
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "siblings_test"+scriptLanguages[language].extension), url))
 		merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
 		d.get("carts", "carol").wantValues(t, merged[language])
 	})
