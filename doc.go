@@ -1,35 +1,38 @@
 // Package henge embeds a node of a leaderless, Dynamo-style key-value store in a Go program. Every
 // node accepts reads and writes, even while other nodes are down.
 //
-// The zero [Options] open a single node with no network listeners:
+// The zero [Options] open a single node with no network listeners. Open your buckets at every start, and store Go values
+// in them with package [github.com/hengedb/henge/api/kv]:
 //
 //	node, err := henge.Open(ctx, dir, henge.Options{})
 //	defer node.Close()
 //
-//	notes := node.Bucket("notes")
-//	_, err = notes.Put(ctx, "alice", []byte("two apples"), henge.WriteOptions{TTL: time.Hour})
-//	value, err := notes.Get(ctx, "alice", henge.ReadOptions{}) // henge.IsAbsent(err) if there is none
-//	text, err := value.One()                                   // fails if concurrent writes have left siblings
+//	bucket, err := node.OpenBucket(ctx, "orders", henge.BucketSettings{Linearizable: true})
+//	orders := kv.JSON[Order]{Bucket: bucket}
 //
-// # Changing a value
+//	_, err = orders.UpdateWith(ctx, "alice", kv.UpdateOptions{}, func(order Order, exists bool) (Order, error) {
+//		order.Apples++ // runs again after a conflict
+//		return order, nil
+//	})
+//	order, err := orders.Read(ctx, "alice") // henge.IsAbsent(err) if there is none
 //
-// Create each bucket at startup, because its conflict policy cannot be changed after the first put. A Get followed by a
-// Put can overwrite a concurrent write, so use Update, which calls your function again after a conflict. Package
-// [github.com/hengedb/henge/api/kv] provides it for Go types:
+//	_, err = orders.Create(ctx, "bob", Order{})                        // henge.ErrPrecondition if the key exists
+//	_, err = orders.PutWith(ctx, "bob", Order{}, henge.WriteOptions{}) // overwrites; kv.Put does so with bytes
 //
-//	bucket, err := node.OpenBucket(ctx, "stock", henge.BucketSettings{Linearizable: true})
-//	stock := kv.JSON[int]{Bucket: bucket}
-//	_, err = stock.Create(ctx, "tea", 10) // henge.ErrPrecondition if the key exists
-//	_, err = stock.Update(ctx, "tea", func(n int) (int, error) { return n - 1, nil })
-//	for item, err := range stock.Scan(ctx, henge.ScanOptions{Prefix: "t"}) { ... }
+// A write that has failed may be stored nevertheless; see [OutcomeOf].
 //
-// In a bucket with [PolicyMerge], concurrent edits of a JSON document are merged, even across a network partition:
+// # Choosing a bucket
+//
+// A linearizable bucket rejects calls on the minority side of a network partition, so keep data that must stay writable
+// there, such as carts and sessions, in an ordinary or merge bucket, which accepts writes on every side that has two
+// nodes. The kind of a bucket cannot be changed, and a put to a bucket that does not exist creates an ordinary one.
+//
+// An ordinary bucket, which has the zero [BucketSettings], keeps concurrent writes as siblings until your program merges
+// them, for example with the Merge function of [kv.JSON]. With [PolicyLWW] it keeps only the latest. A bucket with
+// [PolicyMerge] merges concurrent edits of a JSON document by itself:
 //
 //	carts, err := node.OpenBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge})
 //	_, err = carts.Merge(ctx, "alice", henge.Set("lines/"+lineID, line))
-//
-// A write that has failed may be stored nevertheless; see [OutcomeOf]. [kv.Retry] repeats it safely. That package also
-// has [kv.CompareAndSwap] and [kv.Lock].
 //
 // # Finding values
 //
@@ -51,12 +54,8 @@
 //	})
 //	err = node.Ready(ctx) // if ctx ends first, the error says what the node is waiting for
 //
-// Each key is stored on N replicas. Sloppy quorums keep the cluster available while some replicas are down; hinted
-// handoff, read repair and anti-entropy bring those replicas up to date afterwards. By default, concurrent writes to a
-// key are kept as siblings until a client merges them, for example with [Bucket.Update].
-//
-// For data that must have one current value, such as a stock count, create a bucket with the property Linearizable (see
-// [Node.OpenBucket]). Its reads and writes need a majority of the key's replicas, and fail without one.
+// Each key is stored on three replicas by default. Calls keep succeeding while one of them is down, and the cluster
+// brings it up to date afterwards.
 //
 // # Testing
 //
@@ -66,8 +65,8 @@
 // # Related packages
 //
 // Package [github.com/hengedb/henge/api/client] is the HTTP client. Its buckets have the same methods as [Bucket], and
-// both implement [kv.Bucket]. Package [kv] also stores Go values as JSON and merges siblings with a function that you
-// supply. The server, cmd/henge, is this package with a command line.
+// both implement [kv.Bucket]. Package [kv] also has [kv.CompareAndSwap], [kv.Lock], and [kv.Retry], which repeats a
+// failed write safely. The server, cmd/henge, is this package with a command line.
 //
 // Option and result types are aliases of types in package [request], which the client shares. The comments of those
 // that most calls use, such as [WriteOptions] and [Value], list their fields and methods.

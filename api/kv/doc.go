@@ -1,17 +1,29 @@
-// Package kv defines the [Bucket] interface shared by embedded nodes and the HTTP client, and
-// helpers built on it. Code that accepts a Bucket works with both, and can be tested against an in-memory node.
+// Package kv stores Go values in a [Bucket], which is the interface that embedded nodes and the HTTP client share. Code
+// that accepts a Bucket works with both, and can be tested against an in-memory node.
 //
-//	henge.Node.Bucket ─────┐
-//	client.Client.Bucket ──┼─▶ Bucket ──▶ Handle   default R, W and timeout
-//	Handle ────────────────┘      │
-//	                              └─────▶ JSON[T]  typed values with a custom merge function
+// Begin with a linearizable bucket and [JSON]:
 //
-// Choose a call by its job:
+//	bucket, err := node.OpenBucket(ctx, "orders", henge.BucketSettings{Linearizable: true})
+//	orders := kv.JSON[Order]{Bucket: bucket}
 //
-//   - Overwrite or delete, with safe retries: [Put], [Delete], [JSON.PutWith], [JSON.Delete]; for other writes, [Retry].
-//   - Write only if nobody else has: [Create], [CompareAndSwap] and the methods of [JSON] with those names. Each has a
-//     variant, such as [CreateWith], that accepts a TTL.
-//   - Read, modify and write: [JSON.Update], or [JSON.UpdateWith] to set a TTL or to detect an absent key.
+//	_, err = orders.UpdateWith(ctx, "alice", kv.UpdateOptions{}, func(order Order, exists bool) (Order, error) {
+//		order.Apples++ // runs again after a conflict
+//		return order, nil
+//	})
+//	order, err := orders.Read(ctx, "alice") // henge.IsAbsent(err) if there is none
+//
+//	_, err = orders.Create(ctx, "bob", Order{})                        // henge.ErrPrecondition if the key exists
+//	_, err = orders.PutWith(ctx, "bob", Order{}, henge.WriteOptions{}) // overwrites; kv.Put does so with bytes
+//
+// A linearizable bucket rejects calls on the minority side of a network partition, so keep data that must stay writable
+// there, such as carts and sessions, in an ordinary or merge bucket, which accepts writes on every side that has two
+// nodes. For an ordinary bucket, set JSON.Merge, which reconciles those writes.
+//
+// The other calls, by their job:
+//
+//   - Delete, with safe retries: [JSON.Delete] or [Delete]. [Retry] adds such retries to any write.
+//   - Write only if nobody else has since your read: [JSON.CompareAndSwap]; for bytes, [CompareAndSwap] and [Create].
+//     Each has a variant, such as [CreateWith], that accepts a TTL.
 //   - Give each record values that no other has, such as an email address: [OpenUnique].
 //   - Read a list of keys: [JSON.ReadMany].
 //   - Create a secondary index that is checked against the record's type: [EnsureIndex].
@@ -20,6 +32,7 @@
 //   - Follow one key: [JSON.Watch].
 //   - List one level of a hierarchy: [List].
 //   - Hold a lease with a fencing token: [Lock] and [TryLock]. [Holder] reports who has it.
+//   - Give a bucket default quorums and a default timeout: [Handle].
 //
 // Options and results are defined in package [request]. Importing kv does not link in the storage engine.
 package kv

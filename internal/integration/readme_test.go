@@ -1,120 +1,161 @@
 package integration
 
 import (
+	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
-	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
-// openReadmeReplica is the first Go example of README.md. It returns the node that it has opened even with an error.
-func openReadmeReplica(ctx context.Context, dir, name, rpcAddr, gossipAddr string, allGossipAddrs []string) (*henge.Node, error) {
-	node, err := henge.Open(ctx, dir, henge.Options{
-		Name: name, RPC: rpcAddr, Gossip: gossipAddr, // such as "n1", "127.0.0.1:7421" and "127.0.0.1:7422"
-		Join: allGossipAddrs, Expect: 3, AutoManage: true,
-	})
-	if err == nil {
-		err = node.Ready(ctx) // waits until the cluster has formed
-	}
-	return node, err
+// readmeExamples holds the code of README.md.
+type readmeExamples struct {
+	program  string     // a whole program with one node
+	options  string     // replaces its call of Open
+	query    string     // follows its Println
+	replicas [][]string // the arguments of each replica
 }
 
-// payReadmeOrder is the second Go example of README.md.
-func payReadmeOrder(ctx context.Context, node *henge.Node, id string, ship func(id string)) error {
-	type Order struct {
-		Status string `json:"status"`
-	}
-
-	bucket, err := node.OpenBucket(ctx, "orders", henge.BucketSettings{Linearizable: true})
-	if err != nil {
-		return err
-	}
-	if err := kv.EnsureIndex[Order](ctx, node, "orders", "by-status", "status"); err != nil {
-		return err
-	}
-
-	orders := kv.JSON[Order]{Bucket: bucket, KeepUnknown: true} // keeps the fields that a later release adds
-	if _, err := orders.Create(ctx, id, Order{Status: "open"}); err != nil {
-		return err
-	}
-	_, err = orders.Update(ctx, id, func(order Order) (Order, error) { // runs again after a conflict
-		if order.Status != "open" { // an absent key gives the zero value
-			return order, errors.New("no such open order")
-		}
-		order.Status = "paid"
-		return order, nil
-	})
-	if err != nil {
-		return err
-	}
-
-	paid := &henge.Query{Index: "by-status", Equal: []any{"paid"}}
-	for order, err := range orders.Scan(ctx, henge.ScanOptions{Query: paid}) {
-		if err != nil {
-			return err
-		}
-		ship(order.Key)
-	}
-	return nil
-}
-
-// Every Go example of README.md is part of this file.
-func TestReadme_GoExamplesAreTested(t *testing.T) {
-	source := strings.ReplaceAll(string(must.Get(os.ReadFile("readme_test.go"))(t)), "\n\t", "\n")
+func readReadme(t *testing.T) readmeExamples {
+	t.Helper()
 	readme := string(must.Get(os.ReadFile("../../README.md"))(t))
-
-	examples := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readme, -1)
-	if len(examples) == 0 {
-		t.Fatal("README.md has no Go example")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readme, -1)
+	if len(blocks) != 3 {
+		t.Fatalf("README.md has %d Go examples, but this file tests 3", len(blocks))
 	}
-	for _, example := range examples {
-		if !strings.Contains(source, example[1]) {
-			t.Errorf("readme_test.go does not contain:\n%s", example[1])
+
+	examples := readmeExamples{program: blocks[0][1], options: blocks[1][1], query: blocks[2][1]}
+	for _, command := range regexp.MustCompile(`(?m)^go run \. (n\d .*)$`).FindAllStringSubmatch(readme, -1) {
+		examples.replicas = append(examples.replicas, strings.Fields(command[1]))
+	}
+	return examples
+}
+
+// replicaProgram edits the first program as README instructs.
+func (e readmeExamples) replicaProgram(t *testing.T) string {
+	t.Helper()
+	const (
+		imports = "\t\"log\"\n"
+		open    = "\tnode, err := henge.Open(ctx, \"data\", henge.Options{})\n"
+		last    = "\tfmt.Println(\"apples:\", order.Value.Apples)\n"
+	)
+	for _, line := range []string{imports, open, last} {
+		if strings.Count(e.program, line) != 1 {
+			t.Fatalf("README's program does not have the line %q once", line)
+		}
+	}
+	return strings.NewReplacer(imports, imports+"\"log/slog\"\n\"os\"\n", open, e.options, last, last+e.query+"select {}\n").Replace(e.program)
+}
+
+// buildProgram compiles the source of a main package against this module, and returns the executable's path.
+func buildProgram(t *testing.T, source string) string {
+	t.Helper()
+	dir := t.TempDir()
+	file, executable := filepath.Join(dir, "main.go"), filepath.Join(dir, "program.exe")
+	must.Do(t, os.WriteFile(file, []byte(source), 0o600))
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", executable, file).CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return executable
+}
+
+// README has no Go example that the tests below would miss.
+func TestReadme_GoExamplesAreTested(t *testing.T) {
+	examples := readReadme(t)
+	examples.replicaProgram(t)
+	if len(examples.replicas) != 3 {
+		t.Errorf("README starts the replicas %q, want three", examples.replicas)
+	}
+}
+
+// README's first program runs alone, and continues its count when it is run again.
+func TestReadme_FirstProgram(t *testing.T) {
+	must.SkipUnlessLong(t)
+	executable, dir := buildProgram(t, readReadme(t).program), t.TempDir()
+
+	for _, want := range []string{"apples: 1\n", "apples: 2\n"} {
+		program := exec.CommandContext(t.Context(), executable)
+		program.Dir = dir
+		if out, err := program.CombinedOutput(); err != nil || string(out) != want {
+			t.Fatalf("the program printed %q and ended with %v, want %q", out, err, want)
 		}
 	}
 }
 
-// Three replicas that run README's examples at the same time form a cluster, and each finds its own order.
+// With README's edits and commands, three replicas count together and find the order, and a restarted one continues.
 func TestReadme_EmbeddedCluster(t *testing.T) {
 	must.SkipUnlessLong(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	examples, dir := readReadme(t), t.TempDir()
 
-	firstPort := must.Get(cluster.FreePorts(ctx, 3))(t)
-	address := func(offset int) string { return fmt.Sprintf("127.0.0.1:%d", firstPort+offset) }
-	gossipAddrs := []string{address(2), address(12), address(22)}
-
-	var replicas errgroup.Group
-	for i, name := range []string{"n1", "n2", "n3"} {
-		dir := t.TempDir()
-		replicas.Go(func() error {
-			node, err := openReadmeReplica(ctx, dir, name, address(10*i+1), gossipAddrs[i], gossipAddrs)
-			if node != nil {
-				t.Cleanup(func() { must.Do(t, node.Close()) })
-			}
-			if err != nil {
-				return err
-			}
-
-			var shipped []string
-			err = payReadmeOrder(ctx, node, name, func(id string) { shipped = append(shipped, id) })
-			if err == nil && !slices.Contains(shipped, name) {
-				t.Errorf("the query of %s lists %q, without its own order", name, shipped)
-			}
-			return err
+	// README's ports from 7500 on are replaced with free ones.
+	firstPort := must.Get(cluster.FreePorts(t.Context(), 3))(t)
+	movePorts := func(text string) string {
+		return regexp.MustCompile(`:75\d\d\b`).ReplaceAllStringFunc(text, func(port string) string {
+			return fmt.Sprintf(":%d", firstPort+must.Get(strconv.Atoi(port[len(":75"):]))(t))
 		})
 	}
-	must.Do(t, replicas.Wait())
+	executable := buildProgram(t, movePorts(examples.replicaProgram(t)))
+
+	var replicas []*readmeReplica
+	start := func(i int) *readmeReplica {
+		return startReadmeReplica(t, executable, dir, strings.Fields(movePorts(strings.Join(examples.replicas[i], " "))))
+	}
+	for i := range examples.replicas {
+		replicas = append(replicas, start(i))
+	}
+
+	// A replica's read may include the apples of the others, and the last one's includes all.
+	highest := 0
+	for _, replica := range replicas {
+		highest = max(highest, replica.readApples(t))
+	}
+	if highest != 3 {
+		t.Errorf("the highest count is %d, want 3", highest)
+	}
+
+	replicas[0].kill()
+	if apples := start(0).readApples(t); apples != 4 {
+		t.Errorf("the restarted replica counts %d apples, want 4", apples)
+	}
+}
+
+// readmeReplica is a running process of the program that replicaProgram returns.
+type readmeReplica struct {
+	out  *bufio.Reader
+	kill func()
+}
+
+func startReadmeReplica(t *testing.T, executable, dir string, args []string) *readmeReplica {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	process := exec.CommandContext(ctx, executable, args...)
+	process.Dir = dir
+	process.Stderr = t.Output()
+	out := must.Get(process.StdoutPipe())(t)
+
+	kill := func() {
+		cancel()
+		_ = process.Wait() // reports the signal
+	}
+	t.Cleanup(kill)
+	must.Do(t, process.Start())
+	return &readmeReplica{out: bufio.NewReader(out), kill: kill}
+}
+
+// readApples waits for the replica's count and for the result of its query, and returns the count.
+func (r *readmeReplica) readApples(t *testing.T) (apples int) {
+	t.Helper()
+	if _, err := fmt.Fscanf(r.out, "apples: %d\nopen: alice\n", &apples); err != nil {
+		t.Fatalf("cannot read the replica's output: %v", err)
+	}
+	return apples
 }

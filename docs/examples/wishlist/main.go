@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 )
 
 const (
@@ -65,7 +66,7 @@ func openNode(ctx context.Context, dir string, options henge.Options) (*henge.No
 		return nil, errors.Join(err, node.Close())
 	}
 
-	settings := henge.BucketSettings{Policy: henge.PolicyMerge}
+	settings := henge.BucketSettings{Linearizable: true}
 	if _, err := node.OpenBucket(ctx, "wishes", settings); err != nil {
 		return nil, errors.Join(err, node.Close())
 	}
@@ -102,36 +103,39 @@ func execute(ctx context.Context, node *henge.Node, words []string) (string, err
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 
+	lists := kv.JSON[wishList]{Bucket: node.Bucket("wishes")}
 	switch {
 	case len(words) == 3 && words[0] == "add":
-		return addWish(ctx, node, words[1], words[2])
+		return addWish(ctx, lists, words[1], words[2])
 	case len(words) == 2 && words[0] == "show":
-		return showWishes(ctx, node, words[1])
+		return showWishes(ctx, lists, words[1])
 	case len(words) == 1 && words[0] == "members":
 		return listMembers(node), nil
 	}
 	return "", errors.New(`unknown command: want "add USER ITEM", "show USER" or "members"`)
 }
 
-func addWish(ctx context.Context, node *henge.Node, user, item string) (string, error) {
-	receipt, err := node.Bucket("wishes").Merge(ctx, user, henge.Add("items", item))
+type wishList struct {
+	Items []string `json:"items"`
+}
+
+func addWish(ctx context.Context, lists kv.JSON[wishList], user, item string) (string, error) {
+	receipt, err := lists.UpdateWith(ctx, user, kv.UpdateOptions{}, func(list wishList, _ bool) (wishList, error) {
+		list.Items = append(list.Items, item)
+		return list, nil
+	})
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("stored on %d of %d replicas", receipt.Acks, receipt.Replicas), nil
 }
 
-func showWishes(ctx context.Context, node *henge.Node, user string) (string, error) {
-	value, err := node.Bucket("wishes").Get(ctx, user, henge.ReadOptions{})
+func showWishes(ctx context.Context, lists kv.JSON[wishList], user string) (string, error) {
+	list, err := lists.Read(ctx, user)
 	if henge.IsAbsent(err) {
 		return "no wishes", nil
 	}
-	if err != nil {
-		return "", err
-	}
-
-	document, err := value.One()
-	return string(document), err
+	return strings.Join(list.Value.Items, ", "), err
 }
 
 func listMembers(node *henge.Node) string {
