@@ -106,7 +106,7 @@ func checkerDescriptions() map[string]string {
 		"hashes":          "A Redis hash has the fields that were set and not deleted.",
 		"set-full":        "The final read returns every acknowledged value that was not superseded. The staleness of earlier reads is measured.",
 		"sessions":        "Strict operations provide read-your-writes. For other operations, violations of the session guarantees are counted.",
-		"available":       "Reads and writes succeed on any node that can reach enough live nodes, because fallbacks replace unreachable replicas.",
+		"available":       "Under at most one crash, pause or cut, a single attempt succeeds if the nodes that it needs respond.",
 		"liveness":        "Under any faults, a call that retries succeeds within five seconds once the nodes that it needs respond.",
 		"progress":        "Each type of operation that was invoked succeeded at least once.",
 		"converged":       "At the end of the run, all replicas of a key are identical and no hints are pending.",
