@@ -184,7 +184,7 @@ func (g *Gate) checkServing() error {
 	shut := g.shutReason.Load()
 	switch {
 	case g.lifecycle.Context().Err() != nil:
-		return fmt.Errorf("%w: %w", request.ErrNotReady, request.ErrClosed)
+		return fmt.Errorf("%w: the node is %w", request.ErrNotReady, request.ErrClosed)
 	case shut != nil:
 		return fmt.Errorf("%w: %w", request.ErrNotReady, *shut)
 	case g.draining.Load():

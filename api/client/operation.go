@@ -258,7 +258,7 @@ func (o *operation) decodeError(r *reply) *problem.Error {
 // errRequestSent marks the failure of an attempt whose request was written to a connection. net/http resends requests
 // with an idempotency key when a pooled connection breaks, and reports only the last error, so a dial error alone does
 // not prove that nothing was sent.
-var errRequestSent = errors.New("the request was sent")
+var errRequestSent = errors.New("the request was sent, but no HTTP response arrived")
 
 // neverSent reports whether err proves that an attempt failed while dialing, before its request was written to any
 // connection.

@@ -186,6 +186,9 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. It can run again
 // after any result, so it must assign its captured variables in every run.
 //
+// change must not write the key itself, because every run would then cause a conflict. Without a deadline, Update gives
+// up only after 1,000 conflicts, which can take hours because the backoff grows.
+//
 // If change returns any other error, nothing is stored, and Update returns an error that matches it with errors.Is. Test
 // for such errors first, because [request.OutcomeOf] returns Unknown for an error that it does not know. It can do so too
 // for a value that cannot be decoded or merged.
@@ -207,7 +210,7 @@ type UpdateOptions struct {
 	InitialTTL time.Duration // applies only if the update creates the key, as for a rate limit; the default is TTL
 }
 
-// UpdateWith is like [JSON.Update], but can set a TTL, and tells change whether the key has a value.
+// UpdateWith is like [JSON.Update], but can set a TTL, and also passes change whether the key has a value.
 func (j JSON[T]) UpdateWith(ctx context.Context, key string, o UpdateOptions, change func(value T, exists bool) (T, error)) (request.Receipt, error) {
 	return request.UpdateWith(ctx, withQueues(j.Bucket), key, func(siblings []request.Sibling) (request.Merged, error) {
 		exists := len(siblings) > 0
@@ -260,7 +263,7 @@ func (j JSON[T]) mergeSiblings(siblings []request.Sibling) (value T, err error) 
 	values := make([]T, len(siblings))
 	for i, s := range siblings {
 		if err := json.Unmarshal(s.Data, &values[i]); err != nil {
-			return value, fmt.Errorf("cannot decode the sibling written at %s: %w", s.Modified, err)
+			return value, fmt.Errorf("cannot decode the value written at %s as JSON of the type %T: %w", s.Modified, value, err)
 		}
 	}
 	switch {

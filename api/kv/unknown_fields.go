@@ -18,7 +18,7 @@ import (
 
 type jsonObject map[string]json.RawMessage
 
-// removedFieldRemedy ends the errors about unknown fields, which cannot tell a newer field from an obsolete one.
+// removedFieldRemedy ends the errors about unknown fields, because such a field may be obsolete instead of new.
 const removedFieldRemedy = `if you have removed them from the type, drop them with one Update without KeepUnknown, as "Remove or rename a field" in docs/data-modelling.md describes`
 
 // keepStored implements JSON.KeepUnknown. It returns updated, which encodes a T, with what T cannot represent of the

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -254,6 +255,16 @@ func (f *serveFlags) listenOnAllInterfaces(flags *pflag.FlagSet) {
 	}
 }
 
+// noDataError explains why a node that may neither create nor join a cluster cannot start in dir, which has no store.
+func noDataError(dir string) error {
+	target, linkErr := os.Readlink(dir)
+	if _, err := os.Stat(dir); err != nil && linkErr == nil {
+		return usageErrorf("%s is a symbolic link to %s, which is missing; mount the volume or correct the link", dir, target)
+	}
+	return usageErrorf("%s has no data yet: create a cluster with --init, or join one with --join ADDR; "+
+		"if it should have data, check that its volume is mounted", dir)
+}
+
 // validate fills in defaults and rejects invalid flags.
 func (f *serveFlags) validate() error {
 	if f.data == "" {
@@ -266,7 +277,7 @@ func (f *serveFlags) validate() error {
 	}
 	f.fresh = !exists
 	if f.fresh && !f.opts.Init && len(f.opts.Join) == 0 {
-		return usageErrorf("%s has no data yet: create a cluster with --init, or join one with --join ADDR", f.data)
+		return noDataError(filepath.Clean(f.data))
 	}
 	for _, addr := range f.opts.Join {
 		if _, _, err := net.SplitHostPort(addr); err != nil {

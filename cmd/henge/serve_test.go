@@ -231,6 +231,29 @@ func TestServe_StartupErrors(t *testing.T) {
 	}
 }
 
+// A link to a volume that is not mounted is not mistaken for a new directory, for which --init would be the remedy.
+func TestServe_DanglingLink(t *testing.T) {
+	link, target := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "volume")
+	if err := os.Symlink(target, link); err != nil {
+		t.Skipf("no symbolic links here: %v", err)
+	}
+	expect := func(dir, want string) {
+		t.Helper()
+		var errs bytes.Buffer
+		code := run(t.Context(), append([]string{"serve"}, loopbackFlags(dir)...), stdio{in: strings.NewReader(""), out: io.Discard, err: &errs}, nil)
+		if code != exit.Usage || !strings.Contains(errs.String(), want) {
+			t.Errorf("exit code %d, want %d and %q:\n%s", code, exit.Usage, want, errs.String())
+		}
+	}
+
+	expect(link, link+" is a symbolic link to "+target)
+	expect(link+string(filepath.Separator), link+" is a symbolic link to "+target)
+	expect(filepath.Join(link, "henge"), "check that its volume is mounted")
+
+	must.Do(t, os.Mkdir(target, 0o700))
+	expect(link, "has no data yet")
+}
+
 // A command line that every machine shares cannot contain one machine's address, so it listens on all interfaces. That
 // requires a secret; in every other case the default stays on loopback.
 func TestServe_DefaultListenAddresses(t *testing.T) {

@@ -44,7 +44,9 @@ func (g *Gossip) rejoinLoop() {
 		missing := slices.Concat(seeds, others)
 		alone, clusterless := g.joinState()
 		if alone && len(missing) > 0 && !warned && err != nil {
-			g.log.Warn("cannot reach any other node; retrying", slog.Any("seeds", missing), slog.String("error", err.Error()))
+			g.log.Warn("cannot reach any other node; retrying", slog.Any("seeds", missing),
+				slog.String("advice", "check that those nodes are running, and that these are their gossip addresses, not their RPC or HTTP addresses"),
+				slog.String("error", err.Error()))
 		}
 		warned = alone && len(missing) > 0
 

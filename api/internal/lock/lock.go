@@ -60,7 +60,7 @@ func (l Lock) Acquire(ctx context.Context) (Claim, error) {
 	if policy, err := l.Policy(ctx); err != nil && !errors.Is(err, request.ErrNoBucket) {
 		return Claim{}, err
 	} else if policy != "" && policy != ring.PolicySiblings {
-		return Claim{}, fmt.Errorf("%w: locks require the policy siblings, because %s hides concurrent claims", request.ErrPolicy, policy)
+		return Claim{}, fmt.Errorf("%w: a linearizable, lww or merge bucket cannot hold locks; use another bucket, with the default policy siblings", request.ErrPolicy)
 	}
 
 	// The stored token orders the grants whatever the clocks say. The time orders them after the key has expired, or

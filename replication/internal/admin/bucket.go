@@ -118,8 +118,8 @@ func (op *Operator) DropBucket(ctx context.Context, name string, generation uint
 }
 
 func policyMismatchError(existing ring.Bucket, policy string) error {
-	return fmt.Errorf("%w: %s has policy %s, which cannot be changed; create another bucket for %q",
-		request.ErrBucketExists, datapath.DescribeBucket(existing), existing.Policy, policy)
+	return fmt.Errorf("%w: %s %s, which cannot be changed; create another bucket for the policy %q",
+		request.ErrBucketExists, datapath.DescribeBucket(existing), datapath.DescribePolicy(existing), policy)
 }
 
 func linearizableMismatchError(existing ring.Bucket) error {

@@ -91,9 +91,10 @@ func bucketWithLog(state *ring.State, name string, opts request.ChangeOptions) (
 	case !ok:
 		return b, fmt.Errorf("%w: %q", request.ErrNoBucket, name)
 	case opts.Expiries && b.Expiries == 0:
-		return b, fmt.Errorf("%w for expiry events: enable them with \"henge bucket set %s --changes --expiries\"", request.ErrNoChanges, name)
+		return b, fmt.Errorf("%w for expiry events: enable the settings Changes and Expiries, with EnsureBucket in Go or \"henge bucket set %s --changes --expiries\"",
+			request.ErrNoChanges, name)
 	case b.Changes == 0:
-		return b, fmt.Errorf("%w: enable it with \"henge bucket set %s --changes\"", request.ErrNoChanges, name)
+		return b, fmt.Errorf("%w: enable the setting Changes, with EnsureBucket in Go or \"henge bucket set %s --changes\"", request.ErrNoChanges, name)
 	}
 	return b, nil
 }

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hengedb/henge/replication/request"
@@ -12,7 +13,7 @@ import (
 
 // NoBucketError returns a request.ErrNoBucket that explains how to create the bucket.
 func NoBucketError(name string) error {
-	return fmt.Errorf("%w: %q; create it with \"henge bucket create %s\", or PUT /v1/buckets/%s", request.ErrNoBucket, name, name, name)
+	return fmt.Errorf("%w: %q; create it with OpenBucket in Go, \"henge bucket create %s\" or PUT /v1/buckets/%s", request.ErrNoBucket, name, name, name)
 }
 
 // DescribeBucket formats a bucket's name and owner for an error message.
@@ -21,6 +22,15 @@ func DescribeBucket(b ring.Bucket) string {
 		return fmt.Sprintf("bucket %q", b.Name)
 	}
 	return fmt.Sprintf("bucket %q (owner %s)", b.Name, b.Owner)
+}
+
+// DescribePolicy returns the words that follow a bucket's name in an error about its conflict policy. A linearizable
+// bucket has the policy lww, but its user has not chosen that.
+func DescribePolicy(b ring.Bucket) string {
+	if b.Linearizable {
+		return "is linearizable"
+	}
+	return "has the policy " + cmp.Or(b.Policy, ring.PolicySiblings)
 }
 
 // CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.

@@ -329,13 +329,15 @@ func (n *Node) firstSeedWaitReason(peers []ring.Peer) string {
 	case other:
 		return fmt.Sprintf("; waiting for %s, the first %s address, to bootstrap the cluster", first, n.optionName("Join"))
 	}
-	return fmt.Sprintf("; %s, the first %s address, must bootstrap the cluster but has not been found", first, n.optionName("Join"))
+	return fmt.Sprintf("; %s, the first %s address, must bootstrap the cluster but has not been found; "+
+		"start that node, and check that this is its gossip address, not its RPC or HTTP address", first, n.optionName("Join"))
 }
 
 // setJoinWaitReason records why a node that only joins, and never bootstraps, is still waiting for a cluster.
 func (n *Node) setJoinWaitReason(peers []ring.Peer) {
 	if len(peers) <= 1 {
-		n.setWaitReason("no other node found yet; trying " + strings.Join(n.opts.Join, ", "))
+		n.setWaitReason("no other node found yet; trying " + strings.Join(n.opts.Join, ", ") +
+			"; " + n.optionName("Join") + " must list gossip addresses, not RPC or HTTP addresses")
 		return
 	}
 	n.setWaitReason(fmt.Sprintf("%d nodes found; waiting for the one with %s to bootstrap the cluster; if there is none, set %s on all of them",

@@ -70,7 +70,7 @@ func TestBootstrap_JoinerReportsWaitReason(t *testing.T) {
 		n.opts.Init, n.opts.Join = false, []string{"seed:7422"}
 		self := ring.Peer{ID: n.opts.Store.NodeID(), Name: "n1", RPC: "n1:1"}
 		for want, peers := range map[string][]ring.Peer{
-			"no other node found yet; trying seed:7422": {self},
+			"no other node found yet; trying seed:7422; Options.Join must list gossip addresses, not RPC or HTTP addresses":                      {self},
 			"2 nodes found; waiting for the one with Options.Init to bootstrap the cluster; if there is none, set Options.Expect on all of them": {self, {ID: 2, RPC: "n2:1"}},
 		} {
 			if n.maybeBootstrap(peers); n.WaitReason() != want {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -150,7 +151,7 @@ func renderDocument(o *causal.Object, live []causal.Sibling) (request.Sibling, e
 // renderConflicts replaces the document in value with the list of its conflicting fields.
 func renderConflicts(value *request.Value, bucket ring.Bucket, live []causal.Sibling) error {
 	if bucket.Policy != ring.PolicyMerge {
-		return fmt.Errorf("%w: conflicts can be read only in a merge bucket, and bucket %q has the policy %s", request.ErrBadParam, bucket.Name, cmp.Or(bucket.Policy, ring.PolicySiblings))
+		return fmt.Errorf("%w: conflicts can be read only in a merge bucket, and bucket %q %s", request.ErrBadParam, bucket.Name, datapath.DescribePolicy(bucket))
 	}
 	if len(live) == 0 {
 		return nil

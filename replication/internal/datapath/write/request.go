@@ -87,12 +87,12 @@ func (req *writeRequest) hasETagCondition() bool {
 func (req *writeRequest) checkPreconditions(live []causal.Sibling) error {
 	tag := read.ETagOf(live)
 	if want := req.options.IfMatch; want != "" && tag == "" {
-		return fmt.Errorf("%w: If-Match %q, but the key was %w", request.ErrPrecondition, want, request.ErrNotFound)
+		return fmt.Errorf("%w: %q in bucket %q was %w, so it does not match the ETag %q", request.ErrPrecondition, req.key.Key, req.key.Bucket, request.ErrNotFound, want)
 	} else if want != "" && want != "*" && want != tag {
-		return fmt.Errorf("%w: If-Match %q, but the value has ETag %q", request.ErrPrecondition, want, tag)
+		return fmt.Errorf("%w: %q in bucket %q has the ETag %q, not %q", request.ErrPrecondition, req.key.Key, req.key.Bucket, tag, want)
 	}
 	if want := req.options.IfNoneMatch; want != "" && tag != "" && (want == "*" || want == tag) {
-		return fmt.Errorf("%w: If-None-Match %q, but a value with ETag %q exists", request.ErrPrecondition, want, tag)
+		return fmt.Errorf("%w: %q in bucket %q already exists, with the ETag %q", request.ErrPrecondition, req.key.Key, req.key.Bucket, tag)
 	}
 	return nil
 }

@@ -219,7 +219,8 @@ func (req *writeRequest) checkPolicy(bucket ring.Bucket) (err error) {
 	case req.op == datapath.OpMerge && bucket.Generation == 0:
 		return fmt.Errorf("%w: %q; create it first, with the policy %s", request.ErrNoBucket, req.key.Bucket, ring.PolicyMerge)
 	case req.op == datapath.OpMerge && !hasDocuments(bucket):
-		return fmt.Errorf("%w: bucket %q has the policy %s", request.ErrNotMergeable, req.key.Bucket, bucket.Policy)
+		return fmt.Errorf("%w: bucket %q %s; use another bucket, with the policy %s",
+			request.ErrNotMergeable, req.key.Bucket, datapath.DescribePolicy(bucket), ring.PolicyMerge)
 	case hasDocuments(bucket) && len(req.options.Meta) > 0:
 		return fmt.Errorf("%w: a document cannot have metadata", request.ErrBadValue)
 	case req.op == datapath.OpMerge:
@@ -236,7 +237,8 @@ func (req *writeRequest) requireLWW(bucket ring.Bucket, operation string) error 
 	case bucket.Generation == 0:
 		return fmt.Errorf("%w: %q", request.ErrNoBucket, req.key.Bucket)
 	case bucket.Policy != ring.PolicyLWW:
-		return fmt.Errorf("%w: bucket %q has the policy %s; %s requires %s", request.ErrPolicy, req.key.Bucket, bucket.Policy, operation, ring.PolicyLWW)
+		return fmt.Errorf("%w: bucket %q has the policy %s; %s requires the policy %s or a linearizable bucket",
+			request.ErrPolicy, req.key.Bucket, bucket.Policy, operation, ring.PolicyLWW)
 	}
 	return nil
 }
