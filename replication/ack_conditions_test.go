@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"encoding/binary"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/lease"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -56,9 +57,9 @@ var commitPaths = map[string]commitPath{
 type ackTest struct {
 	commitPath
 	t         *testing.T
-	cluster   *cluster
-	p         []*testNode
-	disks     []*delayedDisk
+	cluster   *nodetest.Cluster
+	p         []*nodetest.Node
+	disks     []*nodetest.DelayedDisk
 	partition ring.Partition
 	keys      []storage.Key // of that partition, and absent
 	keysTried int
@@ -70,8 +71,8 @@ func forEachCommitPath(t *testing.T, f func(t *testing.T, a *ackTest)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see inBusyCluster
 	for name, path := range commitPaths {
 		t.Run(name, func(t *testing.T) {
-			inIdleClusterOf(t, path.nodes, func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk) {
-				a := &ackTest{commitPath: path, t: t, cluster: c, p: p, disks: disks, partition: partitionOf(c, key)}
+			nodetest.RunIdleOf(t, path.nodes, func(t *testing.T, c *nodetest.Cluster, key string, p []*nodetest.Node, disks []*nodetest.DelayedDisk) {
+				a := &ackTest{commitPath: path, t: t, cluster: c, p: p, disks: disks, partition: nodetest.PartitionOf(c, key)}
 				if len(disks) > len(p) {
 					a.stopLastPrimary()
 				}
@@ -79,7 +80,7 @@ func forEachCommitPath(t *testing.T, f func(t *testing.T, a *ackTest)) {
 				a.chooseKeys()
 				commit := func() { a.commit(request.All, func(storage.Key) {}) }
 				commit()
-				if sent := c.countMessages(commit); sent > path.maxMessages {
+				if sent := countMessages(c, commit); sent > path.maxMessages {
 					t.Fatalf("the puts took another path: they sent %d messages, want at most %d", sent, path.maxMessages)
 				}
 				f(t, a)
@@ -91,15 +92,15 @@ func forEachCommitPath(t *testing.T, f func(t *testing.T, a *ackTest)) {
 // stopLastPrimary makes the coordinator send the last primary's copy to a fallback, as a hint.
 func (a *ackTest) stopLastPrimary() {
 	last := len(a.p) - 1
-	a.p[last].stop()
-	a.p[0].Health.MarkDown(a.p[last].self, "stopped")
+	a.p[last].Stop()
+	a.p[0].Health.MarkDown(a.p[last].Self, "stopped")
 	a.p = a.p[:last]
 	a.disks = slices.Delete(a.disks, last, last+1)
 }
 
 func (a *ackTest) chooseKeys() {
 	for a.keys = nil; len(a.keys) < pathPuts; a.keysTried++ {
-		if key := fmt.Sprint(a.keysTried); partitionOf(a.cluster, key) == a.partition {
+		if key := fmt.Sprint(a.keysTried); nodetest.PartitionOf(a.cluster, key) == a.partition {
 			a.keys = append(a.keys, storage.Key{Bucket: "default", Key: key})
 		}
 	}
@@ -130,7 +131,7 @@ func (a *ackTest) putAlone(o request.WriteOptions, done func(storage.Key, error)
 }
 
 func (a *ackTest) putInGroup(o request.WriteOptions, done func(storage.Key, error)) {
-	a.p[0].inOneGroup(a.t, a.keys[0], 0, pathPuts, func(int) { a.putAlone(o, done) })
+	inOneGroup(a.t, a.p[0], a.keys[0], 0, pathPuts, func(int) { a.putAlone(o, done) })
 }
 
 func (a *ackTest) putConcurrently(o request.WriteOptions, done func(storage.Key, error)) {
@@ -146,18 +147,18 @@ func (a *ackTest) putInBatch(o request.WriteOptions, done func(storage.Key, erro
 	for _, key := range a.keys {
 		items = append(items, request.Item{Put: key.Key, Value: []byte("v"), Write: request.WriteOptions{IfNoneMatch: o.IfNoneMatch}})
 	}
-	for i, r := range a.p[0].runBatchOnce(a.t, "default", items, request.BatchOptions{W: o.W}) {
+	for i, r := range runBatchOnce(a.t, a.p[0], "default", items, request.BatchOptions{W: o.W}) {
 		done(a.keys[i], r.Err)
 	}
 }
 
 // grantLease makes n grant a lease on the partition to a node that coordinates none of the puts.
-func (a *ackTest) grantLease(n *testNode) {
-	root, _ := n.store.Trees.Root(a.partition)
+func (a *ackTest) grantLease(n *nodetest.Node) {
+	root, _ := n.Store.Trees.Root(a.partition)
 	body := binary.BigEndian.AppendUint64(binary.AppendUvarint(nil, uint64(a.partition)), root)
-	req := &rpc.Request{From: rpc.Peer{ID: 999}, Document: n.agent.ClusterState().Version, Body: body}
-	if granted := must.Get(n.leaseGrantor.Grant(a.t.Context(), req))(a.t); !slices.Equal(granted, []byte{1}) {
-		a.t.Fatalf("%s has granted no lease", n.host)
+	req := &rpc.Request{From: rpc.Peer{ID: 999}, Document: n.Agent.ClusterState().Version, Body: body}
+	if granted := must.Get(n.Leases.Grant(a.t.Context(), req))(a.t); !slices.Equal(granted, []byte{1}) {
+		a.t.Fatalf("%s has granted no lease", n.Host)
 	}
 }
 
@@ -173,23 +174,23 @@ func (a *ackTest) wantDelay(delay time.Duration, cause string) func(storage.Key)
 
 // wantStored checks the coordinator's own copy, from which it serves reads under a lease.
 func (a *ackTest) wantStored(key storage.Key) {
-	o, err := a.p[0].store.Read(a.t.Context(), key)
+	o, err := a.p[0].Store.Read(a.t.Context(), key)
 	if live := o.Live(0); err != nil || len(live) != 1 || string(live[0].Value) != "v" {
-		a.t.Errorf("%s was acknowledged while its coordinator stored %q, %v", key.Key, joinValues(o), err)
+		a.t.Errorf("%s was acknowledged while its coordinator stored %q, %v", key.Key, nodetest.JoinValues(o), err)
 	}
 }
 
 // No node counts towards W before its fsync has ended.
 func TestAck_FollowsFsync(t *testing.T) {
-	const fsyncTime = baseReplicaTimeout / 2 // so that a put stays in its unit
+	const fsyncTime = nodetest.BaseReplicaTimeout / 2 // so that a put stays in its unit
 	forEachCommitPath(t, func(_ *testing.T, a *ackTest) {
 		if a.options.Unsynced == request.On {
 			return
 		}
 		for i, disk := range a.disks {
-			disk.setDelay(fsyncTime)
+			disk.SetDelay(fsyncTime)
 			a.commit(request.All, a.wantDelay(fsyncTime, fmt.Sprint("the fsync of disk ", i)))
-			disk.setDelay(0)
+			disk.SetDelay(0)
 		}
 	})
 }
@@ -199,34 +200,34 @@ func TestAck_FollowsLease(t *testing.T) {
 	forEachCommitPath(t, func(_ *testing.T, a *ackTest) {
 		for _, n := range a.p {
 			a.grantLease(n)
-			a.commit(request.All, a.wantDelay(lease.GrantDuration, "the lease of "+n.host))
+			a.commit(request.All, a.wantDelay(lease.GrantDuration, "the lease of "+n.Host))
 		}
 	})
 }
 
 // The other replicas' acks do not suffice until the coordinator's own commit is visible.
 func TestAck_FollowsLocalCommit(t *testing.T) {
-	const stall = baseReplicaTimeout / 2
+	const stall = nodetest.BaseReplicaTimeout / 2
 	forEachCommitPath(t, func(t *testing.T, a *ackTest) {
 		fillerKey := a.keys[0] // of a partition that the coordinator stores
 		a.chooseKeys()
 
 		var filling sync.WaitGroup
 		defer filling.Wait()
-		a.disks[0].rotationDelay.Store(int64(stall))
+		a.disks[0].RotationDelay.Store(int64(stall))
 		filling.Go(func() { // overflows the first memtable, which rotates the WAL
 			filler := testcluster.Object(testcluster.Write(1, 1, strings.Repeat("x", 900<<10)))
-			if _, err := a.p[0].replica.JoinLocal(t.Context(), fillerKey, filler, storage.KindJoin); err != nil {
+			if _, err := a.p[0].Replica.JoinLocal(t.Context(), fillerKey, filler, storage.KindJoin); err != nil {
 				t.Error(err)
 			}
 		})
 		synctest.Wait()
-		if a.disks[0].rotationDelay.Load() != 0 {
+		if a.disks[0].RotationDelay.Load() != 0 {
 			t.Fatal("the WAL was not rotated")
 		}
 
 		time.Sleep(time.Millisecond)
-		if a.p[0].store.Commits.Latency().InFlight == 0 {
+		if a.p[0].Store.Commits.Latency().InFlight == 0 {
 			t.Error("the rotation does not count towards the latency of the disk")
 		}
 
@@ -244,10 +245,10 @@ func TestAck_SurvivesQuarantine(t *testing.T) {
 		putting.Go(func() { a.commit(request.All, a.wantStored, request.ErrWriteConflict) })
 
 		time.Sleep(lease.GrantDuration / 3)
-		if got := a.p[0].storedValues(t, key.Key); got != "v" {
+		if got := a.p[0].StoredValues(t, key.Key); got != "v" {
 			t.Fatalf("before the quarantine, the coordinator stores %q", got)
 		}
-		a.p[0].quarantineAndReopen(t, a.partition)
+		a.p[0].QuarantineAndReopen(t, a.partition)
 	})
 }
 
@@ -255,14 +256,14 @@ func TestAck_SurvivesQuarantine(t *testing.T) {
 // and restarts with an earlier wall clock, its hybrid clock must still be past the write.
 func TestAck_FollowsClockBound(t *testing.T) {
 	forEachCommitPath(t, func(t *testing.T, a *ackTest) {
-		time.Sleep(idlePeriod)
-		a.disks[0].setDelay(baseReplicaTimeout / 2)
+		time.Sleep(nodetest.IdlePeriod)
+		a.disks[0].SetDelay(nodetest.BaseReplicaTimeout / 2)
 		var first sync.Once
 		var crashed *vfs.MemFS
 		var acknowledged storage.Key
 		a.commit(request.Quorum, func(key storage.Key) {
 			first.Do(func() {
-				crashed = a.disks[0].mem.CrashClone(vfs.CrashCloneCfg{})
+				crashed = a.disks[0].Mem.CrashClone(vfs.CrashCloneCfg{})
 				acknowledged = key
 			})
 		})
@@ -276,7 +277,7 @@ func TestAck_FollowsClockBound(t *testing.T) {
 		resumed := restarted.Clock.Now()
 		must.Do(t, restarted.Close())
 
-		stored := must.Get(a.p[0].store.Read(t.Context(), acknowledged))(t)
+		stored := must.Get(a.p[0].Store.Read(t.Context(), acknowledged))(t)
 		if stored == nil || resumed < stored.MaxStamp() {
 			t.Errorf("the clock resumes at %v, but the acknowledged write is dated %v", resumed.Time(), stored.MaxStamp().Time())
 		}
@@ -290,13 +291,13 @@ func TestAck_ReplacesMissedVersion(t *testing.T) {
 			return
 		}
 		for _, key := range a.keys {
-			storeVersion(t, key.Key, "missed", 77, a.p[1:]...)
+			nodetest.StoreVersion(t, key.Key, "missed", 77, a.p[1:]...)
 		}
 
 		a.commit(request.All, func(key storage.Key) {
-			o, err := a.p[1].store.Read(t.Context(), key)
-			if err != nil || strings.Contains(joinValues(o), "missed") || a.options.IfNoneMatch != "" {
-				t.Errorf("%s was acknowledged while a replica stored %q, %v", key.Key, joinValues(o), err)
+			o, err := a.p[1].Store.Read(t.Context(), key)
+			if err != nil || strings.Contains(nodetest.JoinValues(o), "missed") || a.options.IfNoneMatch != "" {
+				t.Errorf("%s was acknowledged while a replica stored %q, %v", key.Key, nodetest.JoinValues(o), err)
 			}
 		}, request.ErrPrecondition)
 	})

@@ -70,6 +70,11 @@ func (g *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 	return g.admitRequest(ctx, queue, admission.Request{Bucket: bucket, IsUntimed: g.isUntimed(ctx, *timeout)}, timeout)
 }
 
+// admitForwarded is admit for a request that another node has admitted and forwarded.
+func (g *Gate) admitForwarded(ctx context.Context, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
+	return g.admit(ctx, g.forwarded, bucket, timeout)
+}
+
 // isUntimed reports whether a request is an embedded call that neither its context, its own timeout nor the cluster
 // settings limit. Remote clients queue such calls themselves.
 func (g *Gate) isUntimed(ctx context.Context, timeout time.Duration) bool {

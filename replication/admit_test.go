@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -13,9 +13,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -23,11 +25,11 @@ import (
 
 // A request's timeout starts when the node receives it, not when it is admitted.
 func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		var permits []*admission.Slot
-		for range n.Gate.clients.Stats().Limit {
-			permit, err := n.Gate.clients.Enter(t.Context(), "default", time.Second)
+		for range n.Gate.Clients().Stats().Limit {
+			permit, err := n.Gate.Clients().Enter(t.Context(), "default", time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -45,7 +47,7 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 		for named, want := range map[time.Duration]time.Duration{0: 950 * time.Millisecond, 80 * time.Millisecond: 30 * time.Millisecond} {
 			waits.Go(func() {
 				left := named
-				slot, err := n.Gate.admit(t.Context(), n.Gate.clients, "default", &left)
+				slot, err := n.Gate.Admit(t.Context(), "default", &left)
 				if err != nil {
 					t.Error(err)
 					return
@@ -62,11 +64,11 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 
 // During a surge on one bucket, the excess is rejected immediately and requests to other buckets are still served.
 func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
+		p[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
 		must.Get(p[0].CreateBucket(t.Context(), ring.Bucket{Name: "surge"}))(t)
-		c.disconnect(p[0], p[1], p[2]) // every request now waits for the replica timeout, which fills all slots
+		c.Disconnect(p[0], p[1], p[2]) // every request now waits for the replica timeout, which fills all slots
 
 		const surge = 3000
 		var served, rejected, atOnce atomic.Int64
@@ -97,7 +99,7 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 		if rejected.Load() == 0 || served.Load() < 64 {
 			t.Errorf("of %d concurrent requests, %d were served and %d rejected", surge, served.Load(), rejected.Load())
 		}
-		if n := atOnce.Load(); n < surge-2*DefaultMaxInFlight {
+		if n := atOnce.Load(); n < surge-2*replication.DefaultMaxInFlight {
 			t.Errorf("%d were rejected immediately; want all that do not fit in the queue", n)
 		}
 		if s := p[0].Gate.Admission(); s.AtWork != 0 || s.Waiting != 0 {
@@ -108,10 +110,10 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 
 // An invalid bucket name is rejected without queueing, even when all slots are in use.
 func TestAdmission_InvalidBucketIsNotQueued(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		for range n.Gate.Admission().Limit {
-			permit := must.Get(n.Gate.clients.Enter(t.Context(), "default", time.Second))(t)
+			permit := must.Get(n.Gate.Clients().Enter(t.Context(), "default", time.Second))(t)
 			defer permit.Release()
 		}
 		began := time.Now()
@@ -128,10 +130,10 @@ func TestAdmission_InvalidBucketIsNotQueued(t *testing.T) {
 // Queueing for admission only shortens a request's timeout. An invalid timeout is still rejected, and a default timeout
 // still counts as the default.
 func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		for range n.Gate.Admission().Limit {
-			permit := must.Get(n.Gate.clients.Enter(t.Context(), "default", time.Second))(t)
+			permit := must.Get(n.Gate.Clients().Enter(t.Context(), "default", time.Second))(t)
 			time.AfterFunc(100*time.Millisecond, permit.Release)
 		}
 		for _, timeout := range []time.Duration{-time.Second, 2 * request.MaxTimeout} {
@@ -140,7 +142,7 @@ func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 			}
 		}
 		var left time.Duration
-		slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "default", &left))(t)
+		slot := must.Get(n.Gate.Admit(t.Context(), "default", &left))(t)
 		defer slot.Release()
 		if want := request.DefaultTimeout - 100*time.Millisecond; left != want || !slot.DefaultTimeout {
 			t.Errorf("after queueing, %v is left and defaultTimeout is %v; want %v and true", left, slot.DefaultTimeout, want)
@@ -149,16 +151,16 @@ func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 }
 
 // slowStart makes node i wait for after[i] before it installs the first cluster state.
-func slowStart(after ...time.Duration) clusterEnv {
-	return clusterEnv{install: func(i int) { time.Sleep(after[i]) }}
+func slowStart(after ...time.Duration) nodetest.Env {
+	return nodetest.Env{Install: func(i int) { time.Sleep(after[i]) }}
 }
 
 // A node is not ready until enough other replicas have installed the cluster state, and its error names those that are
 // missing.
 func TestStartup_ReadyOnceQuorumReachable(t *testing.T) {
-	inClusterWithEnv(t, 3, slowStart(0, 3*time.Second, time.Hour), func(t *testing.T, c *cluster) {
+	nodetest.RunWithEnv(t, 3, slowStart(0, 3*time.Second, time.Hour), func(t *testing.T, c *nodetest.Cluster) {
 		time.Sleep(time.Second)
-		first := c.nodes[0]
+		first := c.Nodes[0]
 		err := first.Gate.Ready()
 		if !errors.Is(err, request.ErrNotReady) || !strings.Contains(err.Error(), "n1 (") || !strings.Contains(err.Error(), "n2 (") {
 			t.Errorf("with no other replica: %v; want the names of the missing ones", err)
@@ -175,31 +177,31 @@ func TestStartup_ReadyOnceQuorumReachable(t *testing.T) {
 		default:
 			t.Error("Started is not closed")
 		}
-		c.nodes[2].stop() // the node is still waiting to install the cluster state
+		c.Nodes[2].Stop() // the node is still waiting to install the cluster state
 	})
 }
 
 // A node that starts alone, for example after a power failure, becomes ready after startupTimeout.
 func TestStartup_AloneReadyAfterTimeout(t *testing.T) {
-	inClusterWithEnv(t, 3, slowStart(0, time.Hour, time.Hour), func(t *testing.T, c *cluster) {
-		first := c.nodes[0]
-		time.Sleep(startupTimeout - time.Second)
+	nodetest.RunWithEnv(t, 3, slowStart(0, time.Hour, time.Hour), func(t *testing.T, c *nodetest.Cluster) {
+		first := c.Nodes[0]
+		time.Sleep(replication.StartupTimeout - time.Second)
 		if err := first.Gate.Ready(); err == nil {
 			t.Error("the node is ready too early")
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if err := first.Gate.Ready(); err != nil {
-			t.Errorf("after %s: %v", startupTimeout, err)
+			t.Errorf("after %s: %v", replication.StartupTimeout, err)
 		}
 	})
 }
 
 // A ready node stays ready when it loses its peers, because removing the last node from a load balancer would not help.
 func TestStartup_StaysReadyWithoutPeers(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		first := c.nodes[0]
-		c.disconnect(first, c.nodes[1:]...)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		first := c.Nodes[0]
+		c.Disconnect(first, c.Nodes[1:]...)
 		for range 20 {
 			if err := first.Gate.Ready(); err != nil {
 				t.Fatal(err)
@@ -230,19 +232,33 @@ func TestStartup_StoreWithoutStateIsNotReady(t *testing.T) {
 // A node that starts alone has not joined, although it is ready. It joins when a second replica appears, however late,
 // and then stays joined without its peers.
 func TestStartup_JoinedNeedsQuorum(t *testing.T) {
-	inClusterWithEnv(t, 3, slowStart(0, time.Minute, time.Hour), func(t *testing.T, c *cluster) {
-		first := c.nodes[0]
+	nodetest.RunWithEnv(t, 3, slowStart(0, time.Minute, time.Hour), func(t *testing.T, c *nodetest.Cluster) {
+		first := c.Nodes[0]
 		time.Sleep(time.Minute - time.Second)
 		must.Do(t, first.Gate.Ready())
 		if err := first.Gate.CheckJoined(); !errors.Is(err, request.ErrNotReady) || !strings.Contains(err.Error(), "n1 (") {
 			t.Errorf("with no other replica: %v; want the names of the missing ones", err)
 		}
 
-		time.Sleep(time.Second + lateProbeInterval + health.ProbeTimeout)
+		time.Sleep(time.Second + replication.LateProbeInterval + health.ProbeTimeout)
 		must.Do(t, first.Gate.CheckJoined())
 
-		c.disconnect(first, c.nodes[1:]...)
+		c.Disconnect(first, c.Nodes[1:]...)
 		time.Sleep(time.Minute)
 		must.Do(t, first.Gate.CheckJoined())
+	})
+}
+
+// A salvage request can take seconds, so it needs a slot among the long-running requests.
+func TestSalvage_NeedsAdmissionSlot(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		for range n.Gate.LongRunning().Stats().Limit {
+			permit := must.Get(n.Gate.LongRunning().Enter(t.Context(), "", time.Second))(t)
+			defer permit.Release()
+		}
+		if _, err := n.Lacking(t.Context(), request.SalvageOptions{Set: 1}); !errors.Is(err, request.ErrOverload) {
+			t.Errorf("salvage request without a free slot: %v", err)
+		}
 	})
 }

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"cmp"
@@ -15,7 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -23,14 +25,14 @@ import (
 
 // While the voters count as alive, a put waits for them to create its bucket for maxBucketWait, or for its own timeout.
 func TestAutoCreate_WaitsForVoters(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-		c.disconnect(n, c.nodes[1:]...)
-		time.AfterFunc(maxBucketWait+4*time.Second, func() { c.reconnect(n, c.nodes[1:]...) })
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+		c.Disconnect(n, c.Nodes[1:]...)
+		time.AfterFunc(replication.MaxBucketWait+4*time.Second, func() { c.Reconnect(n, c.Nodes[1:]...) })
 		started := time.Now()
 		_, err := n.Put(t.Context(), "carts", "k", nil, request.WriteOptions{})
-		if elapsed := time.Since(started); !errors.Is(err, request.ErrNotReady) || elapsed != maxBucketWait {
+		if elapsed := time.Since(started); !errors.Is(err, request.ErrNotReady) || elapsed != replication.MaxBucketWait {
 			t.Errorf("put with the default timeout, after %v: %v", elapsed, err)
 		}
 		if _, err := n.Put(t.Context(), "carts", "k", nil, request.WriteOptions{Timeout: 20 * time.Second}); err != nil {
@@ -49,23 +51,23 @@ func TestAutoCreate_ManyConcurrentBuckets(t *testing.T) {
 }
 
 func makeManyBuckets(t *testing.T, latency time.Duration) {
-	slow := clusterEnv{write: func(int) { time.Sleep(latency) }}
-	inClusterWithEnv(t, 3, slow, func(t *testing.T, c *cluster) {
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-		before := c.nodes[0].agent.ClusterState().Version
+	slow := nodetest.Env{Write: func(int) { time.Sleep(latency) }}
+	nodetest.RunWithEnv(t, 3, slow, func(t *testing.T, c *nodetest.Cluster) {
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+		before := c.Nodes[0].Agent.ClusterState().Version
 		var clients sync.WaitGroup
 		for client := range 32 {
 			clients.Go(func() {
 				for i := range 10 {
 					bucket := fmt.Sprintf("b%d-%d", client, i)
-					if _, err := c.nodes[client%3].Put(t.Context(), bucket, "k", []byte("v"), request.WriteOptions{}); err != nil {
+					if _, err := c.Nodes[client%3].Put(t.Context(), bucket, "k", []byte("v"), request.WriteOptions{}); err != nil {
 						t.Errorf("first put to %s: %v", bucket, err)
 					}
 				}
 			})
 		}
 		clients.Wait()
-		if decided := c.nodes[0].agent.ClusterState().Version - before; decided > 160 {
+		if decided := c.Nodes[0].Agent.ClusterState().Version - before; decided > 160 {
 			t.Errorf("320 buckets took %d consensus decisions; want many buckets per decision", decided)
 		}
 	})
@@ -86,20 +88,20 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 		}
 
 		// Without latency, a decision takes no time, and can precede the other nodes' requests.
-		inClusterWithEnv(t, 12, clusterEnv{disk: slowDisk, write: addLatency}, func(t *testing.T, c *cluster) {
-			c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-			state := c.nodes[0].agent.ClusterState()
-			nodes := slices.SortedFunc(slices.Values(c.nodes), func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
+		nodetest.RunWithEnv(t, 12, nodetest.Env{Disk: slowDisk, Write: nodetest.AddLatency}, func(t *testing.T, c *nodetest.Cluster) {
+			c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+			state := c.Nodes[0].Agent.ClusterState()
+			nodes := slices.SortedFunc(slices.Values(c.Nodes), func(a, b *nodetest.Node) int { return cmp.Compare(a.Self, b.Self) })
 
 			if unreachable > 0 {
-				c.disconnect(nodes[0], nodes[1:]...)
+				c.Disconnect(nodes[0], nodes[1:]...)
 			}
 
 			syncDelay.Store(int64(300 * time.Millisecond))
 			var clients sync.WaitGroup
 			for i, n := range nodes[unreachable:] {
 				clients.Go(func() {
-					if err := n.bucketCreator.create(t.Context(), fmt.Sprint("b", i), request.DefaultTimeout, true); err != nil {
+					if err := n.AutoCreate(t.Context(), fmt.Sprint("b", i), request.DefaultTimeout, true); err != nil {
 						t.Errorf("%d voters unreachable: %v", unreachable, err)
 					}
 				})
@@ -107,7 +109,7 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 			clients.Wait()
 			syncDelay.Store(0)
 
-			if decided := nodes[1].agent.ClusterState().Version - state.Version; decided > 2 {
+			if decided := nodes[1].Agent.ClusterState().Version - state.Version; decided > 2 {
 				t.Errorf("the buckets took %d decisions, want at most 2", decided)
 			}
 		})
@@ -116,13 +118,13 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 
 // Neither a put that has already expired nor a delete with a TTL auto-creates its bucket.
 func TestAutoCreate_InvalidExpiry(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
 		past := request.WriteOptions{ExpiresAt: time.Now()}
 		_, err := n.Put(t.Context(), "new", "k", nil, past)
 		_, deleted := n.Delete(t.Context(), "new", "k", request.WriteOptions{TTL: time.Second})
-		if _, listed := n.agent.ClusterState().Bucket("new"); listed || !errors.Is(err, request.ErrBadValue) || !errors.Is(deleted, request.ErrBadValue) {
+		if _, listed := n.Agent.ClusterState().Bucket("new"); listed || !errors.Is(err, request.ErrBadValue) || !errors.Is(deleted, request.ErrBadValue) {
 			t.Errorf("put: %v, delete: %v, bucket created: %v", err, deleted, listed)
 		}
 	})
@@ -131,11 +133,11 @@ func TestAutoCreate_InvalidExpiry(t *testing.T) {
 // The first puts to a bucket share one proposal. If that times out, a put that joined it late still gets its full
 // timeout.
 func TestAutoCreate_LatePutGetsFullTimeout(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-		n, others := c.nodes[0], c.nodes[1:]
-		c.disconnect(n, others...)
-		time.AfterFunc(maxBucketWait+200*time.Millisecond, func() { c.reconnect(n, others...) })
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+		n, others := c.Nodes[0], c.Nodes[1:]
+		c.Disconnect(n, others...)
+		time.AfterFunc(replication.MaxBucketWait+200*time.Millisecond, func() { c.Reconnect(n, others...) })
 		var clients sync.WaitGroup
 		put := func() error {
 			_, err := n.Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{})
@@ -146,7 +148,7 @@ func TestAutoCreate_LatePutGetsFullTimeout(t *testing.T) {
 				t.Errorf("put that timed out before the nodes returned: %v", err)
 			}
 		})
-		time.Sleep(slowProposalTimeout - 200*time.Millisecond)
+		time.Sleep(replication.SlowProposalTimeout - 200*time.Millisecond)
 		if err := put(); err != nil {
 			t.Errorf("put that joined the proposal just before it timed out: %v", err)
 		}
@@ -156,16 +158,16 @@ func TestAutoCreate_LatePutGetsFullTimeout(t *testing.T) {
 
 // An invalid request does not auto-create its bucket, and a valid one does.
 func TestAutoCreate_NotForInvalidRequest(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
-		state := n.agent.ClusterState().Clone()
+	nodetest.Run(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		state := n.Agent.ClusterState().Clone()
 		state.Version++
 		state.Settings.AutoBuckets, state.Settings.MaxValueBytes = true, 10
 		state, err := state.Seal()
-		if err != nil || n.agent.Adopt(t.Context(), state.Raw()) != nil {
+		if err != nil || n.Agent.Adopt(t.Context(), state.Raw()) != nil {
 			t.Fatal(err)
 		}
-		token := n.mustPut(t, "k", "v", request.WriteOptions{}).Context
+		token := n.MustPut(t, "k", "v", request.WriteOptions{}).Context
 		put := func(value string, o request.WriteOptions) error {
 			_, err := n.Put(t.Context(), "new", "k", []byte(value), o)
 			return err
@@ -187,13 +189,13 @@ func TestAutoCreate_NotForInvalidRequest(t *testing.T) {
 				t.Errorf("%s: %v, want %v", name, tc.err, tc.want)
 			}
 		}
-		if _, made := n.agent.ClusterState().Bucket("new"); made {
+		if _, made := n.Agent.ClusterState().Bucket("new"); made {
 			t.Fatal("a rejected request created a bucket")
 		}
 		if err := put("v", request.WriteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if b, made := n.agent.ClusterState().Bucket("new"); !made || b.Generation == 0 {
+		if b, made := n.Agent.ClusterState().Bucket("new"); !made || b.Generation == 0 {
 			t.Error("a valid put created no bucket")
 		}
 	})
@@ -201,9 +203,9 @@ func TestAutoCreate_NotForInvalidRequest(t *testing.T) {
 
 // A request that stores nothing does not auto-create its bucket, and behaves as for a missing key.
 func TestAutoCreate_NotWithoutWrite(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+		n := c.Nodes[0]
 		v, err := n.Get(t.Context(), "new", "k", request.ReadOptions{})
 		if !errors.Is(err, request.ErrNotFound) || v.Answers.Got < 2 {
 			t.Errorf("get: %v with %d responses; want ErrNotFound from a quorum", err, v.Answers.Got)
@@ -220,9 +222,9 @@ func TestAutoCreate_NotWithoutWrite(t *testing.T) {
 				t.Errorf("delete with If-Match on %s: %v", what, err)
 			}
 		}
-		for _, n := range c.nodes {
-			if _, made := n.agent.ClusterState().Bucket("new"); made {
-				t.Errorf("%s lists the bucket", n.host)
+		for _, n := range c.Nodes {
+			if _, made := n.Agent.ClusterState().Bucket("new"); made {
+				t.Errorf("%s lists the bucket", n.Host)
 			}
 		}
 	})
@@ -230,12 +232,12 @@ func TestAutoCreate_NotWithoutWrite(t *testing.T) {
 
 // A read that began before its own node created the bucket is retried, and finds the value.
 func TestAutoCreate_DuringRead(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-		n := c.nodes[0]
-		q := must.Get(n.reads.NewRequest(storage.Key{Bucket: "new", Key: "k"}, request.ReadOptions{}))(t)
+	nodetest.Run(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+		n := c.Nodes[0]
+		q := must.Get(n.Reads.NewRequest(storage.Key{Bucket: "new", Key: "k"}, request.ReadOptions{}))(t)
 		must.Get(n.Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{}))(t)
-		if v, err := read.WithRetries(t.Context(), n.reads, q, n.reads.Serve); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
+		if v, err := read.WithRetries(t.Context(), n.Reads, q, n.Reads.Serve); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
 			t.Errorf("read: %+v, %v; want what was put", v, err)
 		}
 	})
@@ -243,12 +245,12 @@ func TestAutoCreate_DuringRead(t *testing.T) {
 
 // A node whose cluster state does not list a bucket yet fetches the newer state and finds the bucket's keys.
 func TestAutoCreate_StaleNodeLearnsBucket(t *testing.T) {
-	for name, use := range map[string]func(t *testing.T, n *testNode) error{
-		"by a get": func(t *testing.T, n *testNode) error {
+	for name, use := range map[string]func(t *testing.T, n *nodetest.Node) error{
+		"by a get": func(t *testing.T, n *nodetest.Node) error {
 			_, err := n.Get(t.Context(), "new", "k", request.ReadOptions{})
 			return err
 		},
-		"by a delete": func(t *testing.T, n *testNode) error {
+		"by a delete": func(t *testing.T, n *nodetest.Node) error {
 			if _, err := n.Delete(t.Context(), "new", "k", request.WriteOptions{}); err != nil {
 				return err
 			}
@@ -257,7 +259,7 @@ func TestAutoCreate_StaleNodeLearnsBucket(t *testing.T) {
 			}
 			return nil
 		},
-		"by a put with If-Match": func(t *testing.T, n *testNode) error {
+		"by a put with If-Match": func(t *testing.T, n *nodetest.Node) error {
 			_, err := n.Put(t.Context(), "new", "k", []byte("w"), request.WriteOptions{IfMatch: "*"})
 			if errors.Is(err, request.ErrPrecondition) {
 				return nil // the coordinator evaluates the condition, and its copy may not have the value yet
@@ -266,20 +268,20 @@ func TestAutoCreate_StaleNodeLearnsBucket(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
-				behind := c.nodes[2]
-				c.disconnect(behind, c.nodes[:2]...)
-				must.Get(c.nodes[0].Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{}))(t)
-				if _, listed := behind.agent.ClusterState().Bucket("new"); listed {
+			nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				c.UpdateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.Nodes...)
+				behind := c.Nodes[2]
+				c.Disconnect(behind, c.Nodes[:2]...)
+				must.Get(c.Nodes[0].Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{}))(t)
+				if _, listed := behind.Agent.ClusterState().Bucket("new"); listed {
 					t.Fatal("the disconnected node already knows the bucket")
 				}
 
-				c.reconnect(behind, c.nodes[:2]...)
+				c.Reconnect(behind, c.Nodes[:2]...)
 				if err := use(t, behind); err != nil {
 					t.Error(err)
 				}
-				if _, listed := behind.agent.ClusterState().Bucket("new"); !listed {
+				if _, listed := behind.Agent.ClusterState().Bucket("new"); !listed {
 					t.Error("the node has not learned of the bucket")
 				}
 			})
@@ -288,8 +290,8 @@ func TestAutoCreate_StaleNodeLearnsBucket(t *testing.T) {
 }
 
 func TestAutoCreate_DisabledErrorNamesRemedy(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		_, get := n.Get(t.Context(), "new", "k", request.ReadOptions{})
 		_, put := n.Put(t.Context(), "new", "k", nil, request.WriteOptions{})
 		_, del := n.Delete(t.Context(), "new", "k", request.WriteOptions{})
@@ -299,32 +301,4 @@ func TestAutoCreate_DisabledErrorNamesRemedy(t *testing.T) {
 			}
 		}
 	})
-}
-
-// A node that is proposing its own buckets includes those pending on other nodes, and forgets them once they exist.
-func TestBucketCreator_IncludesRemoteBuckets(t *testing.T) {
-	state := must.Get(ring.First(ring.FirstOptions{
-		Cluster: strings.Repeat("a", 32), Secret: make([]byte, 32), Partitions: 8, Replicas: 3,
-		Members: []ring.Member{{ID: 1, Name: "n0", Weight: 100, RPC: "n0:1"}}, Levels: map[ring.NodeID]int{1: ring.Level},
-	}))(t)
-	b := &bucketCreator{}
-	b.AddRemote([]string{"early"})
-	b.pending, b.proposing = map[string]*pendingBucket{"ours": {done: make(chan struct{})}}, true
-	b.AddRemote([]string{"theirs", "not a name", "default"})
-	next := must.Get(b.addPending(state))(t)
-	for name, want := range map[string]bool{"ours": true, "theirs": true, "early": false, "not a name": false} {
-		if _, is := next.Bucket(name); is != want {
-			t.Errorf("bucket %q exists: %v, want %v", name, is, want)
-		}
-	}
-	bucket := b.pending["ours"]
-	b.onNewState(next)
-	select {
-	case <-bucket.done:
-	default:
-		t.Error("the request waiting for the new bucket was not woken")
-	}
-	if again, err := b.addPending(next); again != nil || err != nil || len(b.remote) != 0 {
-		t.Errorf("remote buckets still pending: %v; next edit: %v, %v; want none", b.remote, again, err)
-	}
 }

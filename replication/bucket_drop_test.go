@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -17,7 +18,7 @@ import (
 const dropKeys = 200 // more than a purge removes before its first pause
 
 // fillCarts creates the bucket "carts" and writes dropKeys keys to it.
-func (c *cluster) fillCarts(t *testing.T, by *testNode, value string, o request.WriteOptions) {
+func fillCarts(t *testing.T, c *nodetest.Cluster, by *nodetest.Node, value string, o request.WriteOptions) {
 	t.Helper()
 	must.Get(by.CreateBucket(t.Context(), ring.Bucket{Name: "carts"}))(t)
 	for i := range dropKeys {
@@ -26,22 +27,22 @@ func (c *cluster) fillCarts(t *testing.T, by *testNode, value string, o request.
 }
 
 // countCarts counts the node's stored objects of that bucket, by value.
-func (n *testNode) countCarts(t *testing.T) map[string]int {
+func countCarts(t *testing.T, n *nodetest.Node) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
-	for r, err := range n.store.Scan(t.Context(), storage.ScanFrom{}, ^ring.Position(0)) {
+	for r, err := range n.Store.Scan(t.Context(), storage.ScanFrom{}, ^ring.Position(0)) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		if r.Key.Bucket == "carts" {
-			counts[joinValues(r.Object)]++
+			counts[nodetest.JoinValues(r.Object)]++
 		}
 	}
 	return counts
 }
 
 // expectRead checks the result of reading each key of the bucket with the given R.
-func (n *testNode) expectRead(t *testing.T, want string, r request.Count, fails error) {
+func expectRead(t *testing.T, n *nodetest.Node, want string, r request.Count, fails error) {
 	t.Helper()
 	for i := range dropKeys {
 		v, err := n.Get(t.Context(), "carts", fmt.Sprint(i), request.ReadOptions{R: r})
@@ -49,19 +50,19 @@ func (n *testNode) expectRead(t *testing.T, want string, r request.Count, fails 
 		for _, s := range v.Siblings {
 			got += string(s.Data)
 		}
-		if got != want || !errors.Is(err, fails) || want == "" && n.contextSize(t, fmt.Sprint(i), v.Context) > 0 {
-			t.Fatalf("%s reads %q of key %d, %v; want %q, %v", n.host, got, i, err, want, fails)
+		if got != want || !errors.Is(err, fails) || want == "" && contextSize(t, n, fmt.Sprint(i), v.Context) > 0 {
+			t.Fatalf("%s reads %q of key %d, %v; want %q, %v", n.Host, got, i, err, want, fails)
 		}
 	}
 }
 
 // contextSize returns the number of actors in a context token.
-func (n *testNode) contextSize(t *testing.T, key string, token request.Context) int {
+func contextSize(t *testing.T, n *nodetest.Node, key string, token request.Context) int {
 	t.Helper()
 	if token == "" {
 		return 0
 	}
-	state := n.agent.ClusterState()
+	state := n.Agent.ClusterState()
 	bucket, _ := state.Bucket("carts")
 	seen := must.Get(causal.ParseToken(string(token), state.Secret, "carts", bucket.Generation, key))(t)
 	return seen.Context.Len()
@@ -70,25 +71,25 @@ func (n *testNode) contextSize(t *testing.T, key string, token request.Context) 
 // A drop takes effect as soon as a node has the new cluster state, the data is purged in the background, and a new
 // bucket of the same name is empty.
 func TestDropBucket_RemovesData(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		ctx, n := t.Context(), c.nodes[0]
-		c.fillCarts(t, n, "old", request.WriteOptions{W: request.All})
-		n.mustPut(t, "bystander", "stays", request.WriteOptions{W: request.All})
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		ctx, n := t.Context(), c.Nodes[0]
+		fillCarts(t, c, n, "old", request.WriteOptions{W: request.All})
+		n.MustPut(t, "bystander", "stays", request.WriteOptions{W: request.All})
 		b := must.Get(n.Bucket("carts"))(t)
 
-		must.Do(t, c.nodes[1].DropBucket(ctx, "carts", b.Generation))
-		settle()
-		for _, n := range c.nodes {
-			n.expectRead(t, "", 1, request.ErrNoBucket)
+		must.Do(t, c.Nodes[1].DropBucket(ctx, "carts", b.Generation))
+		nodetest.Settle()
+		for _, n := range c.Nodes {
+			expectRead(t, n, "", 1, request.ErrNoBucket)
 			if _, err := n.Put(ctx, "carts", "0", nil, request.WriteOptions{}); !errors.Is(err, request.ErrNoBucket) {
-				t.Errorf("a put at %s: %v", n.host, err)
+				t.Errorf("a put at %s: %v", n.Host, err)
 			}
 		}
 
 		must.Get(n.CreateBucket(ctx, ring.Bucket{Name: "carts"}))(t)
-		settle()
-		for _, n := range c.nodes {
-			n.expectRead(t, "", request.All, request.ErrNotFound)
+		nodetest.Settle()
+		for _, n := range c.Nodes {
+			expectRead(t, n, "", request.All, request.ErrNotFound)
 		}
 
 		if err := n.DropBucket(ctx, "carts", b.Generation); err != nil { // a retry of the drop
@@ -99,14 +100,14 @@ func TestDropBucket_RemovesData(t *testing.T) {
 		}
 
 		time.Sleep(time.Minute)
-		for _, n := range c.nodes {
-			if got := n.countCarts(t); len(got) > 0 {
-				t.Errorf("%s still stores %v", n.host, got)
+		for _, n := range c.Nodes {
+			if got := countCarts(t, n); len(got) > 0 {
+				t.Errorf("%s still stores %v", n.Host, got)
 			}
 			if s := n.Work.BucketPurge.Stats(); s.Objects != dropKeys || s.Running {
-				t.Errorf("purge statistics at %s: %+v", n.host, s)
+				t.Errorf("purge statistics at %s: %+v", n.Host, s)
 			}
-			n.mustGet(t, "bystander", "stays", request.ReadOptions{R: 1})
+			n.MustGet(t, "bystander", "stays", request.ReadOptions{R: 1})
 		}
 
 		if err := n.DropBucket(ctx, "none", 0); !errors.Is(err, request.ErrNoBucket) {
@@ -117,26 +118,26 @@ func TestDropBucket_RemovesData(t *testing.T) {
 
 // Reads of a recreated bucket ignore leftover objects of the dropped one, whether local or returned by another replica.
 func TestDropBucket_LeftoversAreNotRead(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		ctx, n := t.Context(), c.nodes[0]
-		c.fillCarts(t, n, "old", request.WriteOptions{W: request.All})
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		ctx, n := t.Context(), c.Nodes[0]
+		fillCarts(t, c, n, "old", request.WriteOptions{W: request.All})
 		key := storage.Key{Bucket: "carts", Key: "0"}
-		old, err := n.store.Read(ctx, key)
+		old, err := n.Store.Read(ctx, key)
 		if err != nil || old == nil {
 			t.Fatalf("%v, %v", old, err)
 		}
 		must.Do(t, n.DropBucket(ctx, "carts", 0))
 		must.Get(n.CreateBucket(ctx, ring.Bucket{Name: "carts"}))(t)
 		time.Sleep(time.Minute) // the purge has finished and will not run again
-		for i, holder := range c.nodes {
-			must.Get(holder.store.Write(ctx, key, storage.KindRepair, func(tx *storage.Tx) error {
+		for i, holder := range c.Nodes {
+			must.Get(holder.Store.Write(ctx, key, storage.KindRepair, func(tx *storage.Tx) error {
 				tx.SetObject(old)
 				return nil
 			}))(t)
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				for _, r := range []request.Count{1, 2, request.All} {
 					if v, err := n.Get(ctx, "carts", "0", request.ReadOptions{R: r}); !errors.Is(err, request.ErrNotFound) {
-						t.Errorf("stored on %d nodes: %s reads %+v with r=%v, %v", i+1, n.host, v.Siblings, r, err)
+						t.Errorf("stored on %d nodes: %s reads %+v with r=%v, %v", i+1, n.Host, v.Siblings, r, err)
 					}
 				}
 			}
@@ -152,34 +153,34 @@ func TestDropBucket_MissedByNode(t *testing.T) {
 		"an empty new bucket": {}, "a new bucket with values": {again: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				ctx, n, down := t.Context(), c.nodes[0], c.nodes[2]
-				c.fillCarts(t, n, "old", request.WriteOptions{W: request.All})
+			nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				ctx, n, down := t.Context(), c.Nodes[0], c.Nodes[2]
+				fillCarts(t, c, n, "old", request.WriteOptions{W: request.All})
 
-				c.disconnect(down, c.nodes[:2]...)
+				c.Disconnect(down, c.Nodes[:2]...)
 				must.Do(t, n.DropBucket(ctx, "carts", 0))
 				want, fails := "", request.ErrNotFound
 				if tc.again {
-					c.fillCarts(t, n, "new", request.WriteOptions{W: 2})
+					fillCarts(t, c, n, "new", request.WriteOptions{W: 2})
 					want, fails = "new", nil
 				} else if _, err := n.CreateBucket(ctx, ring.Bucket{Name: "carts"}); err != nil {
 					t.Fatal(err)
 				}
-				down.expectRead(t, "old", 1, nil) // it does not know of the drop yet
-				time.Sleep(5 * time.Second)       // until failed dials are retried
+				expectRead(t, down, "old", 1, nil) // it does not know of the drop yet
+				time.Sleep(5 * time.Second)        // until failed dials are retried
 
-				c.reconnect(down, c.nodes[:2]...)
+				c.Reconnect(down, c.Nodes[:2]...)
 				time.Sleep(5 * time.Second)
-				n.expectRead(t, want, request.All, fails)
-				for _, n := range c.nodes {
-					n.expectRead(t, want, request.All, fails)
-					n.expectRead(t, want, 1, fails)
+				expectRead(t, n, want, request.All, fails)
+				for _, n := range c.Nodes {
+					expectRead(t, n, want, request.All, fails)
+					expectRead(t, n, want, 1, fails)
 				}
 
 				time.Sleep(time.Minute)
-				for _, n := range c.nodes {
-					if got := n.countCarts(t); got["old"] > 0 || len(got) > 1 || (got["new"] == dropKeys) != tc.again {
-						t.Errorf("%s has %v", n.host, got)
+				for _, n := range c.Nodes {
+					if got := countCarts(t, n); got["old"] > 0 || len(got) > 1 || (got["new"] == dropKeys) != tc.again {
+						t.Errorf("%s has %v", n.Host, got)
 					}
 				}
 			})
@@ -190,34 +191,34 @@ func TestDropBucket_MissedByNode(t *testing.T) {
 // Replicas that know of a drop reject the puts of a coordinator that does not. Its local copy is purged once it learns
 // of the drop.
 func TestDropBucket_StaleCoordinator(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
 		ctx := t.Context()
-		state := c.nodes[0].agent.ClusterState()
+		state := c.Nodes[0].Agent.ClusterState()
 		coordinator := state.Primaries(storage.Key{Bucket: "carts", Key: "0"}.Position().Partition(state.Partitions))[0]
-		i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == coordinator })
-		late, others := c.nodes[i], slices.Delete(slices.Clone(c.nodes), i, i+1)
-		c.fillCarts(t, c.nodes[0], "old", request.WriteOptions{W: request.All})
-		next, err := late.agent.ClusterState().WithoutBucket("carts")
+		i := slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n.Self == coordinator })
+		late, others := c.Nodes[i], slices.Delete(slices.Clone(c.Nodes), i, i+1)
+		fillCarts(t, c, c.Nodes[0], "old", request.WriteOptions{W: request.All})
+		next, err := late.Agent.ClusterState().WithoutBucket("carts")
 		if err != nil {
 			t.Fatal(err)
 		}
-		late.dropOutgoing.Store(true)
+		late.DropOutgoing.Store(true)
 		for _, n := range others {
-			must.Do(t, n.agent.Adopt(ctx, next.Raw()))
+			must.Do(t, n.Agent.Adopt(ctx, next.Raw()))
 		}
 		time.Sleep(time.Minute)
 		if _, err := late.Put(ctx, "carts", "0", []byte("late"), request.WriteOptions{W: 2}); err == nil || request.OutcomeOf(err) == request.Done {
 			t.Errorf("put under the old cluster state: %v", err)
 		}
-		late.dropOutgoing.Store(false)
+		late.DropOutgoing.Store(false)
 		_, err = late.Put(ctx, "carts", "0", []byte("late"), request.WriteOptions{W: 2})
 		if !errors.Is(err, request.ErrNoBucket) || request.OutcomeOf(err) != request.Unknown {
 			t.Errorf("put that learns of the drop in flight: %v, outcome %s; want ErrNoBucket and Unknown", err, request.OutcomeOf(err))
 		}
 		time.Sleep(time.Minute)
-		for _, n := range c.nodes {
-			if got := n.countCarts(t); len(got) > 0 {
-				t.Errorf("%s has %v", n.host, got)
+		for _, n := range c.Nodes {
+			if got := countCarts(t, n); len(got) > 0 {
+				t.Errorf("%s has %v", n.Host, got)
 			}
 		}
 	})
@@ -227,29 +228,29 @@ func TestDropBucket_StaleCoordinator(t *testing.T) {
 func TestDropBucket_DiscardsHints(t *testing.T) {
 	for name, size := range map[string]int{"reference hints": 3, "hints on fallbacks": 4} {
 		t.Run(name, func(t *testing.T) {
-			inClusterAtEachLevel(t, size, func(t *testing.T, c *cluster) {
-				n, down := c.nodes[0], c.nodes[size-1]
-				c.disconnect(down, c.nodes[:size-1]...)
-				c.fillCarts(t, n, "old", request.WriteOptions{W: 2})
+			nodetest.RunAtEachLevel(t, size, func(t *testing.T, c *nodetest.Cluster) {
+				n, down := c.Nodes[0], c.Nodes[size-1]
+				c.Disconnect(down, c.Nodes[:size-1]...)
+				fillCarts(t, c, n, "old", request.WriteOptions{W: 2})
 				time.Sleep(3 * time.Second) // until all late acks have been handled
 				hints := int64(0)
-				for _, n := range c.nodes[:size-1] {
-					hints += n.store.Hints.Stats().Count
+				for _, n := range c.Nodes[:size-1] {
+					hints += n.Store.Hints.Stats().Count
 				}
 				if hints < dropKeys/2 {
 					t.Fatalf("only %d hints are stored", hints)
 				}
 				must.Do(t, n.DropBucket(t.Context(), "carts", 0))
 				time.Sleep(time.Minute)
-				for _, n := range c.nodes[:size-1] {
-					if s := n.store.Hints.Stats(); s.Count > 0 || len(n.countCarts(t)) > 0 {
-						t.Errorf("%s stores %d hints and %v", n.host, s.Count, n.countCarts(t))
+				for _, n := range c.Nodes[:size-1] {
+					if s := n.Store.Hints.Stats(); s.Count > 0 || len(countCarts(t, n)) > 0 {
+						t.Errorf("%s stores %d hints and %v", n.Host, s.Count, countCarts(t, n))
 					}
 				}
-				c.reconnect(down, c.nodes[:size-1]...)
+				c.Reconnect(down, c.Nodes[:size-1]...)
 				time.Sleep(time.Minute)
-				if got := down.countCarts(t); len(got) > 0 {
-					t.Errorf("%s was sent %v", down.host, got)
+				if got := countCarts(t, down); len(got) > 0 {
+					t.Errorf("%s was sent %v", down.Host, got)
 				}
 			})
 		})

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -9,7 +9,9 @@ import (
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -27,9 +29,9 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 		"older format level": {clientsAt: 1, level: formatlevel.BulkRatePolling - 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inClusterAt(t, tc.level, 3, func(t *testing.T, c *cluster) {
-				n := c.nodes[0]
-				n.mustPut(t, "k", "v", request.WriteOptions{})
+			nodetest.RunAt(t, tc.level, 3, func(t *testing.T, c *nodetest.Cluster) {
+				n := c.Nodes[0]
+				n.MustPut(t, "k", "v", request.WriteOptions{})
 
 				ctx, cancel := context.WithCancel(t.Context())
 				var clients, importers sync.WaitGroup
@@ -37,7 +39,7 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 				defer cancel()
 				clients.Go(func() {
 					for ; tc.clientsAt != noClients && ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
-						c.nodes[tc.clientsAt].Work.Governor.Observe(background.Read, time.Now(), time.Millisecond)
+						c.Nodes[tc.clientsAt].Work.Governor.Observe(background.Read, time.Now(), time.Millisecond)
 					}
 				})
 				time.Sleep(time.Second)
@@ -48,7 +50,7 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 							if _, err := n.Put(request.WithBulk(ctx), "default", fmt.Sprint(worker, i), []byte("v"), request.WriteOptions{Timeout: 20 * time.Millisecond}); err != nil {
 								t.Error(err)
 							}
-							time.Sleep(bulkPollInterval)
+							time.Sleep(replication.BulkPollInterval)
 						}
 					})
 				}
@@ -70,11 +72,11 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 
 // A bulk scan reads small pages while a node has other clients.
 func TestBulk_ThrottledScanReadsSmallPages(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		n, want := c.nodes[0], c.storeManyKeys(t)
+	nodetest.Run(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		n, want := c.Nodes[0], c.StoreManyKeys(t)
 		// Delete the last key once the scan has returned the first. Only a scan that has not read it yet omits it.
 		scan := func() (keys int) {
-			for _, err := range n.Scan(request.WithBulk(t.Context()), "default", request.ScanOptions{Limit: manyKeys}) {
+			for _, err := range n.Scan(request.WithBulk(t.Context()), "default", request.ScanOptions{Limit: nodetest.ManyKeys}) {
 				must.Do(t, err)
 				if keys++; keys == 1 {
 					must.Get(n.Delete(t.Context(), "default", want[len(want)-1], request.WriteOptions{}))(t)
@@ -98,14 +100,14 @@ func TestBulk_ThrottledScanReadsSmallPages(t *testing.T) {
 
 // Bulk puts form units only while they are not throttled, because a unit would be paced like a single put.
 func TestBulk_UnitsUnlessThrottled(t *testing.T) {
-	inUnitCluster(t, 1, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.RunWithUnits(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		putUnits := func() (attempted int) {
-			n.PutUnits(request.WithBulk(t.Context()), "default", unitPuts("v"), func(int, request.BatchResult) { attempted++ })
+			n.PutUnits(request.WithBulk(t.Context()), "default", nodetest.UnitPuts("v"), func(int, request.BatchResult) { attempted++ })
 			return attempted
 		}
-		if got := putUnits(); got != unitTestKeys {
-			t.Errorf("alone: %d puts in units, want %d", got, unitTestKeys)
+		if got := putUnits(); got != nodetest.UnitKeys {
+			t.Errorf("alone: %d puts in units, want %d", got, nodetest.UnitKeys)
 		}
 
 		for range 200 {

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 )
@@ -19,11 +21,11 @@ import (
 
 // loadedCluster is a cluster of three nodes, in which a test controls what one node observes about the load.
 type loadedCluster struct {
-	*cluster
+	*nodetest.Cluster
 	key      string
-	replicas []*testNode // in the key's preference order
-	node     *testNode   // receives the requests
-	peers    []*testNode
+	replicas []*nodetest.Node // in the key's preference order
+	node     *nodetest.Node   // receives the requests
+	peers    []*nodetest.Node
 	latency  atomic.Int64 // of each write to a connection
 }
 
@@ -31,14 +33,14 @@ type loadedCluster struct {
 func inLoadedCluster(t *testing.T, rank int, f func(t *testing.T, c *loadedCluster)) {
 	t.Helper()
 	c := &loadedCluster{}
-	env := clusterEnv{write: func(int) { time.Sleep(time.Duration(c.latency.Load())) }}
-	inClusterWithEnv(t, 3, env, func(t *testing.T, base *cluster) {
-		c.cluster = base
-		c.key, c.replicas, _ = c.nthKey(0)
+	env := nodetest.Env{Write: func(int) { time.Sleep(time.Duration(c.latency.Load())) }}
+	nodetest.RunWithEnv(t, 3, env, func(t *testing.T, base *nodetest.Cluster) {
+		c.Cluster = base
+		c.key, c.replicas, _ = c.NthKey(0)
 		c.node = c.replicas[rank]
-		c.peers = []*testNode{c.replicas[(rank+1)%3], c.replicas[(rank+2)%3]}
+		c.peers = []*nodetest.Node{c.replicas[(rank+1)%3], c.replicas[(rank+2)%3]}
 
-		c.node.mustPut(t, c.key, "old", request.WriteOptions{})
+		c.node.MustPut(t, c.key, "old", request.WriteOptions{})
 		c.measureLatency(0, 1)
 		time.Sleep(time.Second)
 
@@ -53,7 +55,7 @@ func (c *loadedCluster) measureLatency(latency time.Duration, samples int) {
 	c.latency.Store(int64(latency))
 	for range samples {
 		for _, peer := range c.peers {
-			must.Get(c.node.peers.FetchWallTime(c.t.Context(), peer.self))(c.t)
+			must.Get(c.node.Peers.FetchWallTime(c.T.Context(), peer.Self))(c.T)
 		}
 	}
 }
@@ -66,11 +68,11 @@ func (c *loadedCluster) lengthenLinks(latency time.Duration) {
 }
 
 // saturate makes it appear, for the rest of the test, that a request has just waited for admission on the node.
-func (c *loadedCluster) saturate() { c.node.Gate.lastQueued.Store(new(time.Now().Add(time.Hour))) }
+func (c *loadedCluster) saturate() { c.node.Gate.SetLastQueued(time.Now().Add(time.Hour)) }
 
 func (c *loadedCluster) recordActivity(kind health.Activity) {
 	for _, peer := range c.peers {
-		c.node.Health.RecordActivity(peer.self, kind)
+		c.node.Health.RecordActivity(peer.Self, kind)
 	}
 }
 
@@ -110,7 +112,7 @@ func (p latePut) statusAfter(t *testing.T, elapsed time.Duration) (status putSta
 	inLoadedCluster(t, rank, func(t *testing.T, c *loadedCluster) {
 		p.prepare(c)
 		if p.arePingsLate {
-			defer c.node.machine.Hold(health.Ping).Release()
+			defer c.node.Machine.Hold(health.Ping).Release()
 		}
 
 		started := time.Now()
@@ -135,9 +137,9 @@ func (p latePut) statusAfter(t *testing.T, elapsed time.Duration) (status putSta
 		// Until the replicas respond, only a coordinator stores the value.
 		status = putStatus{
 			isLate:        c.node.Counters.Silent.Load() > 0,
-			wasMarkedDown: c.node.Health.Node(c.peers[0].self).ChangedAt.After(started),
+			wasMarkedDown: c.node.Health.Node(c.peers[0].Self).ChangedAt.After(started),
 			holdsSlot:     c.node.Gate.Admission().AtWork > 0,
-			hasFailedOver: strings.Contains(c.replicas[1].storedValues(t, c.key)+c.replicas[2].storedValues(t, c.key), value),
+			hasFailedOver: strings.Contains(c.replicas[1].StoredValues(t, c.key)+c.replicas[2].StoredValues(t, c.key), value),
 		}
 	})
 	return status
@@ -145,11 +147,11 @@ func (p latePut) statusAfter(t *testing.T, elapsed time.Duration) (status putSta
 
 // prepare delays the replicas, and creates the evidence that precedes the put.
 func (p latePut) prepare(c *loadedCluster) {
-	settle() // Handle must not race with the calls of the first put
+	nodetest.Settle() // Handle must not race with the calls of the first put
 	for _, n := range c.replicas {
-		n.rpc.Handle(message.MethodJoin, rpc.Spawn, n.replica.WithEpochCheck(func(ctx context.Context, r *rpc.Request) ([]byte, error) {
+		n.RPC.Handle(message.MethodJoin, rpc.Spawn, n.Replica.WithEpochCheck(func(ctx context.Context, r *rpc.Request) ([]byte, error) {
 			time.Sleep(900 * time.Millisecond)
-			return n.replica.HandleJoin(ctx, r)
+			return n.Replica.HandleJoin(ctx, r)
 		}))
 	}
 
@@ -283,15 +285,15 @@ func TestBusyPeer_IsNotDistant(t *testing.T) {
 	} {
 		inLoadedCluster(t, 0, func(t *testing.T, c *loadedCluster) {
 			c.lengthenLinks(time.Millisecond)
-			peer := c.peers[0].self
-			near := c.node.peers.UnloadedDistance(peer)
+			peer := c.peers[0].Self
+			near := c.node.Peers.UnloadedDistance(peer)
 
 			if tc.isSaturated {
 				c.saturate()
 			}
 			if tc.hasManyRequests {
-				for range busySlots + 1 {
-					defer must.Get(c.node.Gate.admit(t.Context(), c.node.Gate.clients, "default", new(time.Duration)))(t).Release()
+				for range replication.BusySlots + 1 {
+					defer must.Get(c.node.Gate.Admit(t.Context(), "default", new(time.Duration)))(t).Release()
 				}
 			}
 			c.lengthenLinks(10 * time.Millisecond)
@@ -299,7 +301,7 @@ func TestBusyPeer_IsNotDistant(t *testing.T) {
 				c.measureLatency(20*time.Millisecond, 2)
 			}
 
-			if got := c.node.peers.UnloadedDistance(peer); (got > near) != tc.isDistant {
+			if got := c.node.Peers.UnloadedDistance(peer); (got > near) != tc.isDistant {
 				t.Errorf("%s: the distance went from %v to %v", name, near, got)
 			}
 		})
@@ -317,7 +319,7 @@ func TestBusyPeer_QueueOnLongLinkKeepsSlot(t *testing.T) {
 
 			var wg sync.WaitGroup
 			defer wg.Wait()
-			wg.Go(func() { c.node.mustPut(t, c.key, "new", request.WriteOptions{}) })
+			wg.Go(func() { c.node.MustPut(t, c.key, "new", request.WriteOptions{}) })
 			time.Sleep(15 * time.Millisecond)
 
 			if holdsSlot := c.node.Gate.Admission().AtWork > 0; holdsSlot != isQueueing {
@@ -340,7 +342,7 @@ func TestBusyPeer_LateReadStaysShared(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 8 {
 				wg.Go(func() {
-					c.node.mustGet(t, c.key, "old", request.ReadOptions{Strict: request.On, Timeout: 3 * time.Second})
+					c.node.MustGet(t, c.key, "old", request.ReadOptions{Strict: request.On, Timeout: 3 * time.Second})
 				})
 			}
 			wg.Wait()

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -20,7 +21,7 @@ import (
 
 // Puts and TTL renewals of a key do not starve its atomic updates, nor the other way round.
 func TestContention_UpdatesBesidePlainWrites(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	nodetest.RunWithUpdates(t, 3, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 		const writers, writesEach = 12, 30
 		var running atomic.Int64
 		running.Store(writers)
@@ -40,7 +41,7 @@ func TestContention_UpdatesBesidePlainWrites(t *testing.T) {
 
 		updates := 0
 		for ; running.Load() > 0; updates++ {
-			if _, err := p[1].update(t.Context(), key, "add a"); err != nil {
+			if _, err := p[1].RunCommand(t.Context(), key, "add a"); err != nil {
 				t.Error(err)
 			}
 		}
@@ -52,16 +53,16 @@ func TestContention_UpdatesBesidePlainWrites(t *testing.T) {
 
 // 128 clients put one linearizable key through all nodes. No put fails, or is coordinated by a second node.
 func TestContention_LinearizablePutsShareProposals(t *testing.T) {
-	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, _ *cluster, _ storage.Key, p []*testNode) {
+	nodetest.RunWithUpdateBucket(t, 3, nodetest.LinearizableBucket, func(t *testing.T, _ *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
 		const clients, putsEach = 128, 6
-		before := p[0].store.Counters.Writes.Load()
+		before := p[0].Store.Counters.Writes.Load()
 		var etags sync.Map
 		var wg sync.WaitGroup
 		for i := range clients {
 			wg.Go(func() {
 				for range putsEach {
-					receipt, err := p[i%3].putRegister(t, "v", request.WriteOptions{})
-					if _, isTaken := etags.LoadOrStore(receipt.ETag, true); err != nil || isTaken || coordinatorOf(receipt) != p[0].self {
+					receipt, err := p[i%3].PutRegister(t, "v", request.WriteOptions{})
+					if _, isTaken := etags.LoadOrStore(receipt.ETag, true); err != nil || isTaken || nodetest.CoordinatorOf(receipt) != p[0].Self {
 						t.Errorf("put: %+v, %v", receipt, err)
 					}
 				}
@@ -69,7 +70,7 @@ func TestContention_LinearizablePutsShareProposals(t *testing.T) {
 		}
 		wg.Wait()
 
-		if proposals := p[0].store.Counters.Writes.Load() - before; proposals > clients*putsEach/4 {
+		if proposals := p[0].Store.Counters.Writes.Load() - before; proposals > clients*putsEach/4 {
 			t.Errorf("%d puts took %d proposals", clients*putsEach, proposals)
 		}
 	})
@@ -78,13 +79,13 @@ func TestContention_LinearizablePutsShareProposals(t *testing.T) {
 // Puts beyond what a register's history can remember are rejected, and none has an unknown outcome.
 func TestContention_ExcessPutsAreRejected(t *testing.T) {
 	must.SkipUnlessLong(t)
-	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, _ *cluster, _ storage.Key, p []*testNode) {
+	nodetest.RunWithUpdateBucket(t, 3, nodetest.LinearizableBucket, func(t *testing.T, _ *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
 		var rejected atomic.Int64
 		var wg sync.WaitGroup
 		for i := range 1100 {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 50 * time.Microsecond) // so that admission control rejects none
-				_, err := p[0].putRegister(t, "v", request.WriteOptions{})
+				_, err := p[0].PutRegister(t, "v", request.WriteOptions{})
 				if errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None {
 					rejected.Add(1)
 				} else if err != nil {
@@ -104,8 +105,8 @@ func TestContention_ExcessPutsAreRejected(t *testing.T) {
 // unknown outcome, and none is acknowledged or rejected as final.
 func TestContention_GroupSharesOutcome(t *testing.T) {
 	for _, isCutOff := range []bool{false, true} {
-		inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-			prepare, proposal := p[0].machine.Hold(message.MethodPrepare), p[0].machine.Hold(message.MethodJoin)
+		nodetest.RunWithUpdateBucket(t, 3, nodetest.LinearizableBucket, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+			prepare, proposal := p[0].Machine.Hold(message.MethodPrepare), p[0].Machine.Hold(message.MethodJoin)
 			conditions := []request.WriteOptions{{IfMatch: "*"}, {IfNoneMatch: "*"}, {IfNoneMatch: "*"}, {IfMatch: "*"}}
 			outcomes := make([]request.Outcome, len(conditions))
 			var wg sync.WaitGroup
@@ -125,7 +126,7 @@ func TestContention_GroupSharesOutcome(t *testing.T) {
 			proposal.Await()
 			want := []request.Outcome{request.None, request.Done, request.None, request.Done}
 			if isCutOff {
-				c.disconnect(p[0], p[1:]...)
+				c.Disconnect(p[0], p[1:]...)
 				want = []request.Outcome{request.None, request.Unknown, request.None, request.Unknown}
 			}
 			proposal.Release()
@@ -140,9 +141,9 @@ func TestContention_GroupSharesOutcome(t *testing.T) {
 
 // inOneGroup starts the writes in order while the key is locked, and returns when all have ended. The lock is released
 // after the given delay.
-func (n *testNode) inOneGroup(t *testing.T, key storage.Key, delay time.Duration, count int, write func(i int)) {
+func inOneGroup(t *testing.T, n *nodetest.Node, key storage.Key, delay time.Duration, count int, write func(i int)) {
 	var writers sync.WaitGroup
-	must.Get(n.store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
+	must.Get(n.Store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
 		for i := range count {
 			writers.Go(func() { write(i) })
 			synctest.Wait()
@@ -157,9 +158,9 @@ func (n *testNode) inOneGroup(t *testing.T, key storage.Key, delay time.Duration
 func TestContention_PlainWritesShareCommits(t *testing.T) {
 	const writes = 20
 	for policy, want := range map[string]string{ring.PolicySiblings: `{"n":20}`, ring.PolicyLWW: `{"n":20}`, ring.PolicyMerge: `{"n":210}`} {
-		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-			key.Key = p[0].anotherKeyOf(t, key)
-			commits := p[0].store.Counters.Writes.Load()
+		nodetest.RunWithLatency(t, 3, policy, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+			key.Key = p[0].AnotherKeyOf(t, key)
+			commits := p[0].Store.Counters.Writes.Load()
 			receipts := make([]request.Receipt, writes)
 
 			// An update of a document first reads a replica, so let each write reach the key lock before the next begins,
@@ -167,7 +168,7 @@ func TestContention_PlainWritesShareCommits(t *testing.T) {
 			const interval = 4 * time.Millisecond
 			var messages atomic.Int64
 			time.AfterFunc(writes*interval, func() { messages.Store(-p[0].Counters.Messages.Load()) })
-			p[0].inOneGroup(t, key, (writes+1)*interval, writes, func(i int) {
+			inOneGroup(t, p[0], key, (writes+1)*interval, writes, func(i int) {
 				time.Sleep(time.Duration(i) * interval)
 				send, body := p[0].Put, fmt.Sprintf(`{"n":%d}`, i+1)
 				if policy == ring.PolicyMerge {
@@ -181,7 +182,7 @@ func TestContention_PlainWritesShareCommits(t *testing.T) {
 				}
 			})
 
-			commits = p[0].store.Counters.Writes.Load() - commits
+			commits = p[0].Store.Counters.Writes.Load() - commits
 			messages.Add(p[0].Counters.Messages.Load())
 			if commits != 1 || messages.Load() != 2 {
 				t.Errorf("%s: %d writes took %d commits and %d messages, want 1 and 2", policy, writes, commits, messages.Load())
@@ -198,10 +199,10 @@ func TestContention_PlainWritesShareCommits(t *testing.T) {
 
 // With one replica cut off, only the writes that need all three fail, wherever they are in the queue.
 func TestContention_GroupNeedsQuorum(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.disconnect(p[2], p[:2]...)
+	nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		c.Disconnect(p[2], p[:2]...)
 		quorums := []request.Count{request.Quorum, request.All, request.All, request.Quorum, request.Quorum}
-		p[0].inOneGroup(t, key, 0, len(quorums), func(i int) {
+		inOneGroup(t, p[0], key, 0, len(quorums), func(i int) {
 			want := request.Done
 			if quorums[i] == request.All {
 				want = request.Unknown
@@ -209,7 +210,7 @@ func TestContention_GroupNeedsQuorum(t *testing.T) {
 
 			// Earlier writes have more time, so that they see the last one of their group fail.
 			o := request.WriteOptions{W: quorums[i], Timeout: time.Duration(len(quorums)-i) * time.Second}
-			if err := p[0].putRetried(t, key, o); request.OutcomeOf(err) != want {
+			if err := p[0].PutRetried(t, key, o); request.OutcomeOf(err) != want {
 				t.Errorf("write %d returned %v, want the outcome %q", i, err, want)
 			}
 		})
@@ -221,41 +222,29 @@ func TestContention_GroupNeedsQuorum(t *testing.T) {
 func TestContention_GroupOmitsLateWrites(t *testing.T) {
 	for late := range 3 {
 		for _, isTimeout := range []bool{false, true} {
-			inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-				key.Key = p[0].anotherKeyOf(t, key)
-				p[0].inOneGroup(t, key, 100*time.Millisecond, 3, func(i int) {
+			nodetest.RunWithLatency(t, 3, ring.PolicyMerge, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				key.Key = p[0].AnotherKeyOf(t, key)
+				inOneGroup(t, p[0], key, 100*time.Millisecond, 3, func(i int) {
 					o, want := request.WriteOptions{}, request.Done
 					switch {
 					case i == late && isTimeout:
 						o, want = request.WriteOptions{Timeout: 50 * time.Millisecond}, request.None
 					case i == late:
-						o, want = p[0].attemptWithin(50*time.Millisecond), request.None
+						o, want = p[0].AttemptWithin(50*time.Millisecond), request.None
 					}
-					if err := p[0].mergeUpdate(t, key, `{"inc":{"n":1}}`, o); request.OutcomeOf(err) != want {
+					if err := p[0].MergeUpdate(t, key, `{"inc":{"n":1}}`, o); request.OutcomeOf(err) != want {
 						t.Errorf("write %d returned %v, want the outcome %q", i, err, want)
 					}
 				})
-				p[1].expectValues(t, key, `{"n":2}`)
+				p[1].ExpectValues(t, key, `{"n":2}`)
 			})
-		}
-	}
-}
-
-// anotherKeyOf returns a key that has never been written, and has the same replicas as the given one.
-func (n *testNode) anotherKeyOf(t *testing.T, key storage.Key) string {
-	t.Helper()
-	partitions := n.agent.ClusterState().Partitions
-	for i := 0; ; i++ {
-		other := storage.Key{Bucket: key.Bucket, Key: fmt.Sprint(key.Key, "+", i)}
-		if other.Position().Partition(partitions) == key.Position().Partition(partitions) {
-			return other.Key
 		}
 	}
 }
 
 // bucketKeys adapts a node to request.Update.
 type bucketKeys struct {
-	node   *testNode
+	node   *nodetest.Node
 	bucket string
 }
 
@@ -270,7 +259,7 @@ func (b bucketKeys) Put(ctx context.Context, key string, value []byte, o request
 // 16 clients that update one key through all nodes count exactly, and need fewer than two merges per update. Afterwards,
 // updates that write nothing wait for one turn at most.
 func TestContention_UpdatesTakeTurns(t *testing.T) {
-	inUpdateCluster(t, 4, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	nodetest.RunWithUpdates(t, 4, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 		const clients, updatesEach = 16, 10
 		var merges atomic.Int64
 		var wg sync.WaitGroup
@@ -285,15 +274,15 @@ func TestContention_UpdatesTakeTurns(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if count := len(p[1].readValue(t, key)); count != clients*updatesEach || merges.Load() > 2*clients*updatesEach {
+		if count := len(p[1].ReadValue(t, key)); count != clients*updatesEach || merges.Load() > 2*clients*updatesEach {
 			t.Errorf("%d updates counted to %d, with %d merges", clients*updatesEach, count, merges.Load())
 		}
 
-		p[0].writes.Turns.ObserveConflict(key)
+		p[0].Writes.Turns.ObserveConflict(key)
 		for range 2 {
 			must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{ForUpdate: true}))(t)
 		}
-		if p[0].writes.Turns.IsContended(key) {
+		if p[0].Writes.Turns.IsContended(key) {
 			t.Error("the key is still contended after an unused turn")
 		}
 	})

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -6,15 +6,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/datapath/scan"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 func TestOptions_ValidateListsMissingFields(t *testing.T) {
 	const want = "replication.Options: Store is not set\nreplication.Options: RPC is not set\nreplication.Options: Agent is not set\n" +
 		"replication.Options: Members is not set\nreplication.Options: Rand is not set"
-	if err := (&Options{}).Validate(); err == nil || err.Error() != want {
+	if err := (&replication.Options{}).Validate(); err == nil || err.Error() != want {
 		t.Errorf("Validate of zero Options: %v", err)
 	}
 }
@@ -23,25 +26,25 @@ func TestClose_CancelsRequestsInFlight(t *testing.T) {
 	const minute = time.Minute
 	for name, tc := range map[string]struct {
 		forwarded bool
-		do        func(ctx context.Context, n *testNode, key string) error
+		do        func(ctx context.Context, n *nodetest.Node, key string) error
 	}{
-		"a get": {do: func(ctx context.Context, n *testNode, key string) error {
+		"a get": {do: func(ctx context.Context, n *nodetest.Node, key string) error {
 			_, err := n.Get(ctx, "default", key, request.ReadOptions{R: request.All, Timeout: minute})
 			return err
 		}},
-		"a put": {do: func(ctx context.Context, n *testNode, key string) error {
+		"a put": {do: func(ctx context.Context, n *nodetest.Node, key string) error {
 			_, err := n.Put(ctx, "default", key, nil, request.WriteOptions{W: request.All, Timeout: minute})
 			return err
 		}},
-		"a forwarded get": {forwarded: true, do: func(ctx context.Context, n *testNode, key string) error {
+		"a forwarded get": {forwarded: true, do: func(ctx context.Context, n *nodetest.Node, key string) error {
 			_, err := n.Get(ctx, "default", key, request.ReadOptions{Strict: request.On, Timeout: minute})
 			return err
 		}},
-		"a forwarded delete": {forwarded: true, do: func(ctx context.Context, n *testNode, key string) error {
+		"a forwarded delete": {forwarded: true, do: func(ctx context.Context, n *nodetest.Node, key string) error {
 			_, err := n.Delete(ctx, "default", key, request.WriteOptions{Strict: request.On, Timeout: minute})
 			return err
 		}},
-		"a scan": {do: func(ctx context.Context, n *testNode, _ string) error {
+		"a scan": {do: func(ctx context.Context, n *nodetest.Node, _ string) error {
 			for _, err := range n.Scan(ctx, "default", request.ScanOptions{Timeout: minute}) {
 				if err != nil {
 					return err
@@ -49,7 +52,7 @@ func TestClose_CancelsRequestsInFlight(t *testing.T) {
 			}
 			return nil
 		}},
-		"an explanation": {do: func(ctx context.Context, n *testNode, key string) error {
+		"an explanation": {do: func(ctx context.Context, n *nodetest.Node, key string) error {
 			_, err := n.Explainer.Explain(ctx, "default", key)
 			if err == nil { // Explain reports unreachable nodes in its result
 				err = errors.Join(request.ErrQuorum, request.ErrClosed)
@@ -58,25 +61,25 @@ func TestClose_CancelsRequestsInFlight(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 4, func(t *testing.T, c *cluster) {
-				key, p, others := c.nthKey(0)
+			nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+				key, p, others := c.NthKey(0)
 				n := p[0]
 				if tc.forwarded {
 					n = others[0]
 				}
-				p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-				n.mustGet(t, key, "v", request.ReadOptions{})
+				p[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
+				n.MustGet(t, key, "v", request.ReadOptions{})
 
-				for _, other := range c.nodes {
+				for _, other := range c.Nodes {
 					if other != n {
-						c.disconnect(n, other)
+						c.Disconnect(n, other)
 					}
 				}
 
 				failed := make(chan error, 1)
 				go func() { failed <- tc.do(t.Context(), n, key) }()
 				time.Sleep(50 * time.Millisecond)
-				n.closeImmediately(t)
+				closeImmediately(t, n)
 
 				if err := <-failed; !errors.Is(err, request.ErrQuorum) || !errors.Is(err, request.ErrClosed) {
 					t.Errorf("request in flight: %v", err)
@@ -90,7 +93,7 @@ func TestClose_CancelsRequestsInFlight(t *testing.T) {
 }
 
 // closeImmediately closes the coordinator and fails the test if that blocks.
-func (n *testNode) closeImmediately(t *testing.T) {
+func closeImmediately(t *testing.T, n *nodetest.Node) {
 	t.Helper()
 	started := time.Now()
 	if err := n.Close(); err != nil {
@@ -103,27 +106,27 @@ func (n *testNode) closeImmediately(t *testing.T) {
 
 // Close also cancels the call to an unresponsive replica that a completed put is still waiting for.
 func TestClose_CancelsLateAcks(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		c.disconnect(p[0], p[2])
-		p[0].mustPut(t, key, "w", request.WriteOptions{W: 2})
-		p[0].closeImmediately(t)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
+		p[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
+		c.Disconnect(p[0], p[2])
+		p[0].MustPut(t, key, "w", request.WriteOptions{W: 2})
+		closeImmediately(t, p[0])
 	})
 }
 
 // Close does not wait for the consumer of a scan, which may itself be the caller. The scan fails at its next page.
 func TestClose_DoesNotWaitForScanConsumer(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 1, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		for i := range 2 * scan.FirstPageKeys {
-			key, _, _ := c.nthKey(i)
-			n.mustPut(t, key, "v", request.WriteOptions{})
+			key, _, _ := c.NthKey(i)
+			n.MustPut(t, key, "v", request.WriteOptions{})
 		}
 		closed, err := false, error(nil)
 		for _, err = range n.Scan(t.Context(), "default", request.ScanOptions{}) {
 			if !closed {
-				n.closeImmediately(t)
+				closeImmediately(t, n)
 			}
 			closed = true
 		}
@@ -134,8 +137,8 @@ func TestClose_DoesNotWaitForScanConsumer(t *testing.T) {
 }
 
 func TestGovernor_ObservesRequestLatency(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		time.Sleep(time.Second)
 		for i := range 100 {
 			if _, err := n.Put(t.Context(), "default", "k", nil, request.WriteOptions{}); err != nil {
@@ -150,6 +153,23 @@ func TestGovernor_ObservesRequestLatency(t *testing.T) {
 		}
 		if s := n.Work.Governor.Stats(); s.Baseline[background.Read] <= 0 || s.Baseline[background.Write] <= 0 {
 			t.Errorf("baseline latencies: %v", s.Baseline)
+		}
+	})
+}
+
+// While a cluster grows from one node, some partitions have a single replica, so a change feed is not complete unless
+// every member responds.
+func TestLayoutChange_FeedToleratesSmallestSet(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
+		env := replication.FeedEnv{Peers: p[0].Peers}
+		if !env.ToleratesUnresponsive("default", 1) {
+			t.Error("three replicas do not tolerate one unresponsive node")
+		}
+
+		c.SetLayoutEntry(key, ring.Entry{Serving: []ring.NodeID{p[1].Self}, Next: c.LayoutEntry(key).Serving, Phase: ring.PhaseWait})
+		if env.ToleratesUnresponsive("default", 1) {
+			t.Error("one replica tolerates one unresponsive node")
 		}
 	})
 }

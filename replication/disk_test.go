@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"cmp"
@@ -7,69 +7,41 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
-// diskFaults are the ways in which a running node's disk fails in these tests.
-var diskFaults = map[string]func(errorfs.Op) error{
-	"a failing fsync": func(op errorfs.Op) error {
-		if strings.Contains(op.Path, ".log") && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
-			return syscall.EIO
-		}
-		return nil
-	},
-	"a read-only disk": func(op errorfs.Op) error {
-		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
-			return syscall.EROFS
-		}
-		return nil
-	},
-}
-
-// faultyFS returns a file system that injects errors while bad is set.
-func faultyFS(bad *atomic.Bool, inject func(errorfs.Op) error) vfs.FS {
-	return errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if !bad.Load() {
-			return nil
-		}
-		return inject(op)
-	}))
-}
-
 // When one node's disk fails, the others keep serving. That node raises an alarm, and never reports its keys as not
 // found.
 func TestDiskFailure_OtherNodesKeepServing(t *testing.T) {
-	for name, inject := range diskFaults {
+	for name, inject := range nodetest.DiskFaults {
 		t.Run(name, func(t *testing.T) {
 			var bad atomic.Bool
 			disk := func(i int) vfs.FS {
 				if i > 0 {
 					return vfs.NewMem()
 				}
-				return faultyFS(&bad, inject)
+				return nodetest.FaultyFS(&bad, inject)
 			}
-			inClusterWithDisks(t, 3, disk, func(t *testing.T, c *cluster) {
-				failed, healthy := c.nodes[0], c.nodes[1:]
-				healthy[0].mustPut(t, "k", "old", request.WriteOptions{W: request.All})
+			nodetest.RunWithDisks(t, 3, disk, func(t *testing.T, c *nodetest.Cluster) {
+				failed, healthy := c.Nodes[0], c.Nodes[1:]
+				healthy[0].MustPut(t, "k", "old", request.WriteOptions{W: request.All})
 				bad.Store(true)
 				for _, n := range healthy {
-					n.mustPut(t, "k", "new", request.WriteOptions{})
-					n.mustGet(t, "k", "new", request.ReadOptions{})
+					n.MustPut(t, "k", "new", request.WriteOptions{})
+					n.MustGet(t, "k", "new", request.ReadOptions{})
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
-				if failed.store.Fault.Err() == nil {
+				if failed.Store.Fault.Err() == nil {
 					t.Fatal("the store has not detected the failure")
 				}
 				_, err := failed.Get(t.Context(), "default", "k", request.ReadOptions{})
@@ -83,8 +55,8 @@ func TestDiskFailure_OtherNodesKeepServing(t *testing.T) {
 					t.Errorf("alarms: %q", alarms)
 				}
 				for _, n := range healthy {
-					n.mustPut(t, "k", "newer", request.WriteOptions{})
-					n.mustGet(t, "k", "newer", request.ReadOptions{})
+					n.MustPut(t, "k", "newer", request.WriteOptions{})
+					n.MustGet(t, "k", "newer", request.ReadOptions{})
 				}
 			})
 		})
@@ -95,35 +67,35 @@ func TestDiskFailure_OtherNodesKeepServing(t *testing.T) {
 // and so would drive the change.
 func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 	must.SkipUnlessLong(t)
-	for name, pick := range map[string]func([]*testNode, func(a, b *testNode) int) *testNode{
-		"the driver": slices.MinFunc[[]*testNode], "another node": slices.MaxFunc[[]*testNode],
+	for name, pick := range map[string]func([]*nodetest.Node, func(a, b *nodetest.Node) int) *nodetest.Node{
+		"the driver": slices.MinFunc[[]*nodetest.Node], "another node": slices.MaxFunc[[]*nodetest.Node],
 	} {
 		t.Run(name, func(t *testing.T) {
 			var bad [5]atomic.Bool
-			disk := func(i int) vfs.FS { return faultyFS(&bad[i], diskFaults["a failing fsync"]) }
-			inClusterWithDisks(t, 5, disk, func(t *testing.T, c *cluster) {
-				failed := pick(c.nodes, func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
-				bad[slices.Index(c.nodes, failed)].Store(true)
-				healthy := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return n == failed })
+			disk := func(i int) vfs.FS { return nodetest.FaultyFS(&bad[i], nodetest.DiskFaults["a failing fsync"]) }
+			nodetest.RunWithDisks(t, 5, disk, func(t *testing.T, c *nodetest.Cluster) {
+				failed := pick(c.Nodes, func(a, b *nodetest.Node) int { return cmp.Compare(a.Self, b.Self) })
+				bad[slices.Index(c.Nodes, failed)].Store(true)
+				healthy := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *nodetest.Node) bool { return n == failed })
 
 				for i := range 20 {
-					healthy[0].mustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{})
+					healthy[0].MustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{})
 				}
 				time.Sleep(time.Second)
-				if failed.store.Fault.Err() == nil {
+				if failed.Store.Fault.Err() == nil {
 					t.Fatal("the store has not detected the failure")
 				}
 
-				_, err := healthy[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
+				_, err := healthy[0].Agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
 					next := d.Clone()
 					next.Version++
 					next.Change = &ring.Change{Applied: next.Version}
 					for p := range next.Layout { // replace one healthy replica with another healthy node
 						e := &next.Layout[p]
-						to := slices.IndexFunc(healthy, func(n *testNode) bool { return !slices.Contains(e.Serving, n.self) })
-						from := slices.IndexFunc(e.Serving, func(id ring.NodeID) bool { return id != failed.self })
+						to := slices.IndexFunc(healthy, func(n *nodetest.Node) bool { return !slices.Contains(e.Serving, n.Self) })
+						from := slices.IndexFunc(e.Serving, func(id ring.NodeID) bool { return id != failed.Self })
 						e.Next = slices.Clone(e.Serving)
-						e.Next[from], e.Phase, e.Changed = healthy[to].self, ring.PhaseWait, next.Version
+						e.Next[from], e.Phase, e.Changed = healthy[to].Self, ring.PhaseWait, next.Version
 					}
 					return next.Seal()
 				})
@@ -132,7 +104,7 @@ func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 				}
 
 				time.Sleep(time.Minute)
-				for p, e := range healthy[0].agent.ClusterState().Layout {
+				for p, e := range healthy[0].Agent.ClusterState().Layout {
 					if e.Phase != ring.PhaseSteady && e.Phase != ring.PhaseDrop { // where the failed node is a replica, the former owner keeps its copy
 						t.Errorf("a minute later partition %d is in phase %q", p, e.Phase)
 					}
@@ -144,8 +116,8 @@ func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 
 // The status reports low disk space for as long as it lasts.
 func TestDiskSpace_Alarms(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		n := c.Nodes[0]
 		reported := func(word string) bool {
 			return slices.ContainsFunc(n.Status(t.Context()).Alarms, func(a string) bool { return strings.Contains(a, word) })
 		}
@@ -153,8 +125,8 @@ func TestDiskSpace_Alarms(t *testing.T) {
 			free       uint64
 			short, out bool
 			room       request.Room
-		}{{diskMark / 2, true, false, request.RoomLow}, {1, false, true, request.RoomNone}, {1 << 39, false, false, ""}} {
-			n.free.Store(step.free)
+		}{{nodetest.DiskMark / 2, true, false, request.RoomLow}, {1, false, true, request.RoomNone}, {1 << 39, false, false, ""}} {
+			n.Free.Store(step.free)
 			time.Sleep(2 * time.Second)
 			if reported("low disk space") != step.short || reported("disk full:") != step.out {
 				t.Errorf("alarms with %d bytes free: %q", step.free, n.Status(t.Context()).Alarms)
@@ -162,68 +134,6 @@ func TestDiskSpace_Alarms(t *testing.T) {
 			if space := n.Status(t.Context()).Room; space != step.room {
 				t.Errorf("disk state with %d bytes free is %q, want %q", step.free, space, step.room)
 			}
-		}
-	})
-}
-
-// If the only live replica is out of disk space, two fallbacks still make up W=2, whichever node receives the write. A
-// strict write fails.
-func TestDiskSpace_FallbacksReplaceFullReplica(t *testing.T) {
-	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
-		p[0].free.Store(diskMark / 2)
-		c.net.Kill(p[1].host)
-		c.net.Kill(p[2].host)
-		for _, n := range c.nodes {
-			n.Health.MarkDown(p[1].self, "down")
-			n.Health.MarkDown(p[2].self, "down")
-		}
-		time.Sleep(5 * time.Second)
-		for _, n := range []*testNode{others[0], p[0]} {
-			n.mustPut(t, key, "v", request.WriteOptions{})
-			if _, err := n.Put(t.Context(), "default", key, nil, request.WriteOptions{Strict: request.On, W: 1}); !errors.Is(err, request.ErrFull) {
-				t.Errorf("a strict put at %s: %v", n.host, err)
-			}
-		}
-	})
-}
-
-// A coordinator without disk space passes a write on at once: it prepares no ballot, and is not tried again through a relay.
-func TestDiskSpace_FullCoordinatorPreparesNoBallot(t *testing.T) {
-	for _, level := range diskFaultLevels {
-		inLinearizableClusterAt(t, level, 3, func(t *testing.T, c *cluster, _ []*testNode) {
-			key, p, _ := c.nthKey(0)
-			etag := p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag
-			p[0].free.Store(diskMark / 2)
-			time.Sleep(2 * time.Second)
-
-			defer p[0].machine.Hold(message.MethodPrepare).Release()
-			began := time.Now()
-			for _, n := range p {
-				etag = n.mustPut(t, key, "new", request.WriteOptions{IfMatch: etag}).ETag
-			}
-			if took := time.Since(began); took > request.DefaultTimeout/2 {
-				t.Errorf("the puts took %v, so they have waited for a ballot of the full node", took)
-			}
-			if relays := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load(); relays > 0 {
-				t.Errorf("%d puts were relayed to the full node", relays)
-			}
-		})
-	}
-}
-
-// A linearizable key can be deleted through any node while all disks are low on space.
-func TestDiskSpace_AllFullReplicasDelete(t *testing.T) {
-	inLinearizableCluster(t, 4, func(t *testing.T, c *cluster, p []*testNode) {
-		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
-		for _, n := range c.nodes {
-			n.free.Store(diskMark / 2)
-		}
-		time.Sleep(2 * time.Second)
-
-		for _, n := range c.nodes {
-			must.Get(n.Delete(t.Context(), registerKey.Bucket, registerKey.Key, request.WriteOptions{}))(t)
-			n.expectRegister(t, "")
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -9,32 +9,33 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/admission"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // limitBandwidth limits each connection to 500 Mbit/s, which is its share of a 1 Gbit/s link used by two.
 func limitBandwidth(bytes int) { time.Sleep(time.Duration(bytes) * 16 * time.Nanosecond) }
 
-// largeValue returns a value whose transfer takes longer than baseReplicaTimeout.
+// largeValue returns a value whose transfer takes longer than BaseReplicaTimeout.
 func largeValue() string { return string(make([]byte, 8<<20)) }
 
 // A large put is forwarded once and sent to each replica once: no node times out during the transfer, and no hint is
 // stored.
 func TestLargeValue_SentOncePerReplica(t *testing.T) {
 	must.SkipUnlessLong(t)
-	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
-		others[0].mustPut(t, key, largeValue(), request.WriteOptions{})
+	nodetest.RunWithEnv(t, 5, nodetest.Env{Write: limitBandwidth}, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
+		others[0].MustPut(t, key, largeValue(), request.WriteOptions{})
 		time.Sleep(5 * time.Second)
 		if forwarded, sent := others[0].Counters.Forwards.Load(), p[0].Counters.Messages.Load(); forwarded != 1 || sent != 2 {
 			t.Errorf("forwarded %d times and sent to %d replicas", forwarded, sent)
 		}
-		for _, n := range c.nodes {
+		for _, n := range c.Nodes {
 			if timeouts := n.Counters.Silent.Load(); timeouts > 0 {
-				t.Errorf("%s recorded %d replica timeouts", n.host, timeouts)
+				t.Errorf("%s recorded %d replica timeouts", n.Host, timeouts)
 			}
-			if n.storedHint(t, key) != nil {
-				t.Errorf("%s stores a hint for a healthy node", n.host)
+			if n.StoredHint(t, key) != nil {
+				t.Errorf("%s stores a hint for a healthy node", n.Host)
 			}
 		}
 	})
@@ -44,12 +45,12 @@ func TestLargeValue_SentOncePerReplica(t *testing.T) {
 // because of that.
 func TestLargeValue_ConcurrentPuts(t *testing.T) {
 	must.SkipUnlessLong(t)
-	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+	nodetest.RunWithEnv(t, 5, nodetest.Env{Write: limitBandwidth}, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
 		var wg sync.WaitGroup
 		for i := range 10 {
 			wg.Go(func() {
-				p[0].mustPut(t, key, largeValue()[:1<<20-i], request.WriteOptions{})
+				p[0].MustPut(t, key, largeValue()[:1<<20-i], request.WriteOptions{})
 			})
 		}
 		wg.Wait()
@@ -57,7 +58,7 @@ func TestLargeValue_ConcurrentPuts(t *testing.T) {
 		if timeouts := p[0].Counters.Silent.Load(); timeouts > 0 {
 			t.Errorf("%d replica timeouts", timeouts)
 		}
-		if left := p[0].dispatcher.LargePutBytes.Load(); left != 0 {
+		if left := p[0].Dispatcher.LargePutBytes.Load(); left != 0 {
 			t.Errorf("%d bytes are still counted as in flight", left)
 		}
 	})
@@ -67,21 +68,21 @@ func TestLargeValue_ConcurrentPuts(t *testing.T) {
 // a forwarded read and for a coordinator with a stale copy.
 func TestLargeValue_ReadOnce(t *testing.T) {
 	must.SkipUnlessLong(t)
-	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
-		p[1].mustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
+	nodetest.RunWithEnv(t, 5, nodetest.Env{Write: limitBandwidth}, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
+		p[1].MustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
 		time.Sleep(time.Minute)
-		for _, n := range []*testNode{others[0], p[0]} {
+		for _, n := range []*nodetest.Node{others[0], p[0]} {
 			sentCount := func() int64 { return n.Counters.Forwards.Load() + n.Counters.Messages.Load() }
 			before := sentCount()
 			if n == p[0] {
-				dropLocalCopy(t, n, key)
+				nodetest.DropLocalCopy(t, n, key)
 			}
 			if v, err := n.Get(t.Context(), "default", key, request.ReadOptions{}); err != nil || len(v.Siblings[0].Data) != len(largeValue()) {
-				t.Fatalf("at %s: %v", n.host, err)
+				t.Fatalf("at %s: %v", n.Host, err)
 			}
 			if nodes := sentCount() - before; nodes != 1 || n.Counters.Silent.Load() != 0 {
-				t.Errorf("%s contacted %d nodes, of which %d timed out", n.host, nodes, n.Counters.Silent.Load())
+				t.Errorf("%s contacted %d nodes, of which %d timed out", n.Host, nodes, n.Counters.Silent.Load())
 			}
 		}
 	})
@@ -92,14 +93,14 @@ func TestLargeValue_ReadOnce(t *testing.T) {
 func TestLargeValue_WaitsForMemory(t *testing.T) {
 	must.SkipUnlessLong(t)
 	var sent atomic.Int64
-	inClusterWithEnv(t, 5, clusterEnv{write: func(bytes int) { sent.Add(int64(bytes)) }}, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
-		p[0].mustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
-		small, _, _ := c.nthKey(1)
-		p[0].mustPut(t, small, "small", request.WriteOptions{W: request.All})
+	nodetest.RunWithEnv(t, 5, nodetest.Env{Write: func(bytes int) { sent.Add(int64(bytes)) }}, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
+		p[0].MustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
+		small, _, _ := c.NthKey(1)
+		p[0].MustPut(t, small, "small", request.WriteOptions{W: request.All})
 		time.Sleep(time.Minute)
 
-		for name, n := range map[string]*testNode{"a replica": p[0], "another node": others[0]} {
+		for name, n := range map[string]*nodetest.Node{"a replica": p[0], "another node": others[0]} {
 			budget := admission.NewMemoryBudget(32<<20, nil)
 			get := func(key string) (int, error) {
 				reservation := budget.Share()

@@ -1,63 +1,36 @@
-package replication
+package replication_test
 
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
-// expectValues fails the test unless all replicas together have exactly the given values.
-func (n *testNode) expectValues(t *testing.T, key storage.Key, want ...string) {
-	t.Helper()
-	v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All})
-	if err != nil && !errors.Is(err, request.ErrNotFound) {
-		t.Fatal(err)
-	}
-
-	var got []string
-	for _, s := range v.Siblings {
-		got = append(got, string(s.Data))
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the key has the values %q, want %q", got, want)
-	}
-}
-
-// forgetKey removes a key from one replica, as if it had missed all writes.
-func (n *testNode) forgetKey(t *testing.T, key storage.Key) {
-	t.Helper()
-	must.Get(n.store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
-		tx.SetObject(nil)
-		return nil
-	}))(t)
-	settle()
-}
-
 // A put is completed by a retry and then overwritten, while its coordinator is cut off. When the first attempt finally
 // reaches that coordinator, directly or forwarded, the later write stays.
 func TestLateAttempt_KeepsLaterWrite(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
 		for via := range 2 {
-			inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-				c.splitNetwork(p[:1], p[1:])
+			nodetest.RunWithLatency(t, 3, policy, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				c.SplitNetwork(p[:1], p[1:])
 				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
 				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("y"), request.WriteOptions{}))(t)
-				c.reconnect(p[0], p[1:]...)
+				c.Reconnect(p[0], p[1:]...)
 				time.Sleep(10 * time.Second)
-				p[0].forgetKey(t, key)
+				p[0].ForgetKey(t, key)
 
 				must.Get(p[via].Put(t.Context(), key.Bucket, key.Key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
-				p[2].expectValues(t, key, "y")
+				p[2].ExpectValues(t, key, "y")
 			})
 		}
 	}
@@ -68,7 +41,7 @@ func TestLateAttempt_KeepsLaterWrite(t *testing.T) {
 func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
 	const value = `{"a":1}`
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge} {
-		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		nodetest.RunWithLatency(t, 3, policy, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 			for range 2 {
 				if policy == ring.PolicyMerge {
 					must.Get(p[1].Merge(t.Context(), key.Bucket, key.Key, []byte(`{"drop":["a"]}`), request.WriteOptions{OpID: "drop"}))(t)
@@ -76,7 +49,7 @@ func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
 				must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "delete"}))(t)
 				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{OpID: "put"}))(t)
 			}
-			p[2].expectValues(t, key, value)
+			p[2].ExpectValues(t, key, value)
 		})
 	}
 }
@@ -84,26 +57,26 @@ func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
 // In a bucket with R=1, a coordinator without a copy still finds the value that a condition names, and the earlier
 // attempt of a delete.
 func TestLateAttempt_LowReadQuorum(t *testing.T) {
-	inUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1}, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-		p[0].forgetKey(t, key)
+	nodetest.RunWithUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1}, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		p[0].ForgetKey(t, key)
 		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{IfMatch: "*"}))(t)
 
 		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x"}))(t)
 		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("y"), request.WriteOptions{W: request.All}))(t)
-		p[0].forgetKey(t, key)
+		p[0].ForgetKey(t, key)
 		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x"}))(t)
-		p[2].expectValues(t, key, "y")
+		p[2].ExpectValues(t, key, "y")
 	})
 }
 
 // With R=1, a delete whose majority read fails is not acknowledged on a copy that lacks the value.
 func TestLowReadQuorum_DeleteNeedsItsRead(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.updateSettings(t, func(s *ring.Settings) { s.R = 1 }, p...)
+	nodetest.RunWithLatency(t, 3, ring.PolicySiblings, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		c.UpdateSettings(t, func(s *ring.Settings) { s.R = 1 }, p...)
 		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
-		p[0].forgetKey(t, key)
+		p[0].ForgetKey(t, key)
 
-		defer p[0].machine.Hold(message.MethodRead).Release()
+		defer p[0].Machine.Hold(message.MethodRead).Release()
 		for _, opID := range []string{"", "x"} {
 			_, err := p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: opID, Strict: request.On})
 			if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
@@ -116,7 +89,7 @@ func TestLowReadQuorum_DeleteNeedsItsRead(t *testing.T) {
 // With R=1, an update reads a majority exactly if its write would need one.
 func TestLowReadQuorum_UpdateReadsMajority(t *testing.T) {
 	for w, want := range map[int]int{1: 1, 2: 2, 3: 2} {
-		inUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1, W: w}, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		nodetest.RunWithUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1, W: w}, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 			value := must.Get(p[1].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{ForUpdate: true}))(t)
 			if value.Answers.Need != want {
 				t.Errorf("with w=%d, the update read %d replicas, want %d", w, value.Answers.Need, want)
@@ -128,25 +101,25 @@ func TestLowReadQuorum_UpdateReadsMajority(t *testing.T) {
 // While the response to a first attempt's read is delayed, a retry succeeds elsewhere, and the client's next write reaches
 // the first coordinator. That write stays.
 func TestLateAttempt_OvertakenDuringRead(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.splitNetwork(p[:1], p[1:2])
-		read := p[2].replica.WithEpochCheck(p[2].replica.HandleRead)
+	nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		c.SplitNetwork(p[:1], p[1:2])
+		read := p[2].Replica.WithEpochCheck(p[2].Replica.HandleRead)
 		delays := make(chan time.Duration, 1)
 		delays <- 80 * time.Millisecond
 		close(delays)
-		p[2].rpc.Handle(message.MethodRead, rpc.Spawn, func(ctx context.Context, req *rpc.Request) ([]byte, error) {
+		p[2].RPC.Handle(message.MethodRead, rpc.Spawn, func(ctx context.Context, req *rpc.Request) ([]byte, error) {
 			defer time.Sleep(<-delays)
 			return read(ctx, req)
 		})
 
 		x := request.WriteOptions{OpID: "x", Strict: request.On}
 		var first sync.WaitGroup
-		first.Go(func() { must.Get(p[0].coordinateHere(t, key, "x", x))(t) })
+		first.Go(func() { must.Get(p[0].CoordinateHere(t, key, "x", x))(t) })
 		time.Sleep(20 * time.Millisecond)
-		must.Get(p[1].coordinateHere(t, key, "x", x))(t)
-		must.Get(p[0].coordinateHere(t, key, "y", request.WriteOptions{}))(t)
+		must.Get(p[1].CoordinateHere(t, key, "x", x))(t)
+		must.Get(p[0].CoordinateHere(t, key, "y", request.WriteOptions{}))(t)
 		first.Wait()
 
-		p[2].expectValues(t, key, "y")
+		p[2].ExpectValues(t, key, "y")
 	})
 }

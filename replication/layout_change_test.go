@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -19,50 +20,50 @@ import (
 
 // startMoveToNode3 proposes a layout change that makes node 3 a replica of every partition. more can adjust the new
 // state.
-func (c *cluster) startMoveToNode3(more func(next *ring.State)) {
-	c.t.Helper()
-	to := c.nodes[3]
-	_, err := c.nodes[0].agent.Propose(c.t.Context(), func(d *ring.State) (*ring.State, error) {
+func startMoveToNode3(c *nodetest.Cluster, more func(next *ring.State)) {
+	c.T.Helper()
+	to := c.Nodes[3]
+	_, err := c.Nodes[0].Agent.Propose(c.T.Context(), func(d *ring.State) (*ring.State, error) {
 		next := d.Clone()
 		next.Version++
 		next.Change = &ring.Change{Applied: next.Version}
 		for p := range next.Layout {
-			if e := &next.Layout[p]; !e.StoresWrites(to.self) {
-				e.Next, e.Phase, e.Changed = []ring.NodeID{e.Serving[0], e.Serving[1], to.self}, ring.PhaseWait, next.Version
+			if e := &next.Layout[p]; !e.StoresWrites(to.Self) {
+				e.Next, e.Phase, e.Changed = []ring.NodeID{e.Serving[0], e.Serving[1], to.Self}, ring.PhaseWait, next.Version
 			}
 		}
 		more(next)
 		return next.Seal()
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // A layout change moves partitions to node 3 with the real protocol, and the old replicas drop their copies.
 func TestLayoutChange_MovesPartitions(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
 		const keys = 60
 		for i := range keys {
-			c.nodes[i%4].mustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{})
+			c.Nodes[i%4].MustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{})
 		}
-		c.startMoveToNode3(func(*ring.State) {})
+		startMoveToNode3(c, func(*ring.State) {})
 		time.Sleep(time.Minute)
-		state := c.nodes[0].agent.ClusterState()
+		state := c.Nodes[0].Agent.ClusterState()
 		if state.Change != nil {
-			report, err := c.nodes[0].Work.Transfer.Report(t.Context())
+			report, err := c.Nodes[0].Work.Transfer.Report(t.Context())
 			t.Fatalf("the change has not finished after a minute: %+v, %+v, %v", state.Layout, report, err)
 		}
 		for i := range keys {
-			key, primaries, others := c.nthKey(i)
+			key, primaries, others := c.NthKey(i)
 			for _, n := range primaries {
-				if n.storedValues(t, key) != "v" {
-					t.Errorf("%s does not store %s", n.host, key)
+				if n.StoredValues(t, key) != "v" {
+					t.Errorf("%s does not store %s", n.Host, key)
 				}
 			}
 			for _, n := range others {
-				if n.storedValues(t, key) != "" {
-					t.Errorf("%s still stores %s", n.host, key)
+				if n.StoredValues(t, key) != "" {
+					t.Errorf("%s still stores %s", n.Host, key)
 				}
 			}
 		}
@@ -90,21 +91,21 @@ func TestLayoutChange_SecondSetCreatesNoVersions(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 5, func(t *testing.T, c *cluster) {
-				key, p, others := c.nthKey(0)
+			nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+				key, p, others := c.NthKey(0)
 				n, at := others[0], storage.Key{Bucket: "default", Key: key}.Position()
-				asFallback := n.beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
-				d := c.setLayoutEntry(key, phase.entry([]ring.NodeID{p[0].self, p[1].self, n.self}, c.layoutEntry(key).Serving))
+				asFallback := n.BeginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
+				d := c.SetLayoutEntry(key, phase.entry([]ring.NodeID{p[0].Self, p[1].Self, n.Self}, c.LayoutEntry(key).Serving))
 				if phase.takes {
-					asFallback.w.Placement = n.locator.ListFor(d, at)
-					if err := asFallback.storeLocally(t); !errors.Is(err, placement.ErrStaleLayout) || n.storedHint(t, key) != nil {
+					asFallback.Operation.Placement = n.Locator.ListFor(d, at)
+					if err := asFallback.StoreLocally(t); !errors.Is(err, placement.ErrStaleLayout) || n.StoredHint(t, key) != nil {
 						t.Errorf("a node of the second set created a version: %v", err)
 					}
 				}
-				m := message.Join{Key: storage.Key{Bucket: "default", Key: key}, Object: sampleObject(d)}
-				_, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[0].self, Nonce: 1}, Document: d.Version, Body: m.Encode()})
-				if (err == nil) != phase.takes || (n.storedValues(t, key) != "") != phase.takes {
-					t.Errorf("join: %v, stores %q; want it accepted: %v", err, n.storedValues(t, key), phase.takes)
+				m := message.Join{Key: storage.Key{Bucket: "default", Key: key}, Object: nodetest.SampleObject(d)}
+				_, err := n.Replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[0].Self, Nonce: 1}, Document: d.Version, Body: m.Encode()})
+				if (err == nil) != phase.takes || (n.StoredValues(t, key) != "") != phase.takes {
+					t.Errorf("join: %v, stores %q; want it accepted: %v", err, n.StoredValues(t, key), phase.takes)
 				}
 			})
 		})
@@ -113,24 +114,24 @@ func TestLayoutChange_SecondSetCreatesNoVersions(t *testing.T) {
 
 // inJointPhases runs f in each phase in which a put needs W acks from both replica sets. The key's partition moves from
 // p to p[0] and the two joiners, and n, which is p[0], coordinates the key.
-func inJointPhases(t *testing.T, size int, f func(t *testing.T, c *cluster, key string, n *testNode, p, joiners []*testNode)) {
+func inJointPhases(t *testing.T, size int, f func(t *testing.T, c *nodetest.Cluster, key string, n *nodetest.Node, p, joiners []*nodetest.Node)) {
 	t.Helper()
 	for _, phase := range []ring.Phase{ring.PhaseCopy, ring.PhaseSwitch} {
 		t.Run(string(phase), func(t *testing.T) {
-			inCluster(t, size, func(t *testing.T, c *cluster) {
+			nodetest.Run(t, size, func(t *testing.T, c *nodetest.Cluster) {
 				for i := 0; ; i++ {
-					key, p, others := c.nthKey(i)
-					old := c.layoutEntry(key).Serving
-					next := []ring.NodeID{p[0].self, others[0].self, others[1].self}
+					key, p, others := c.NthKey(i)
+					old := c.LayoutEntry(key).Serving
+					next := []ring.NodeID{p[0].Self, others[0].Self, others[1].Self}
 					entry := ring.Entry{Serving: old, Next: next, Phase: phase}
 					if phase == ring.PhaseSwitch {
 						entry = ring.Entry{Serving: next, Former: old, Phase: phase}
 					}
-					d := c.stateWithEntry(key, entry)
-					if d.Primaries(storage.Key{Bucket: "default", Key: key}.Position().Partition(d.Partitions))[0] != p[0].self {
+					d := c.StateWithEntry(key, entry)
+					if d.Primaries(storage.Key{Bucket: "default", Key: key}.Position().Partition(d.Partitions))[0] != p[0].Self {
 						continue
 					}
-					c.setLayoutEntry(key, entry)
+					c.SetLayoutEntry(key, entry)
 					f(t, c, key, p[0], p, others[:2])
 					return
 				}
@@ -140,81 +141,81 @@ func inJointPhases(t *testing.T, size int, f func(t *testing.T, c *cluster, key 
 }
 
 func TestLayoutChange_PutNeedsWInBothSets(t *testing.T) {
-	inJointPhases(t, 5, func(t *testing.T, c *cluster, key string, n *testNode, p, joiners []*testNode) {
-		for name, down := range map[string][]*testNode{"joining replicas": joiners, "leaving replicas": p[1:]} {
-			c.disconnect(n, down...)
+	inJointPhases(t, 5, func(t *testing.T, c *nodetest.Cluster, key string, n *nodetest.Node, p, joiners []*nodetest.Node) {
+		for name, down := range map[string][]*nodetest.Node{"joining replicas": joiners, "leaving replicas": p[1:]} {
+			c.Disconnect(n, down...)
 			_, err := n.Put(t.Context(), "default", key, []byte(name), request.WriteOptions{Strict: request.On})
 			if quorum, ok := errors.AsType[*request.QuorumError](err); !ok || quorum.Need != 2 || quorum.Got != 1 {
 				t.Errorf("without %s: %v", name, err)
 			}
-			c.reconnect(n, down...)
+			c.Reconnect(n, down...)
 			time.Sleep(time.Minute) // until probes have marked them up again
 		}
-		c.disconnect(n, p[1], joiners[0]) // one from each set
-		if r := n.mustPut(t, key, "v", request.WriteOptions{Strict: request.On}); r.Acks != 3 {
+		c.Disconnect(n, p[1], joiners[0]) // one from each set
+		if r := n.MustPut(t, key, "v", request.WriteOptions{Strict: request.On}); r.Acks != 3 {
 			t.Errorf("with one node of each set down: %+v", r)
 		}
 	})
 }
 
 func TestLayoutChange_FallbackCountsInBothSets(t *testing.T) {
-	inJointPhases(t, 6, func(t *testing.T, c *cluster, key string, n *testNode, p, joiners []*testNode) {
-		c.disconnect(n, joiners...)
-		c.disconnect(n, p[1:]...)
-		if r := n.mustPut(t, key, "v", request.WriteOptions{}); r.Acks != 2 || r.Hinted == 0 {
+	inJointPhases(t, 6, func(t *testing.T, c *nodetest.Cluster, key string, n *nodetest.Node, p, joiners []*nodetest.Node) {
+		c.Disconnect(n, joiners...)
+		c.Disconnect(n, p[1:]...)
+		if r := n.MustPut(t, key, "v", request.WriteOptions{}); r.Acks != 2 || r.Hinted == 0 {
 			t.Errorf("with one node that is in both sets, and a fallback: %+v", r)
 		}
 	})
 }
 
 func TestLayoutChange_BothSetsStoreWrite(t *testing.T) {
-	inJointPhases(t, 5, func(t *testing.T, c *cluster, key string, n *testNode, p, joiners []*testNode) {
-		n.mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		settle()
+	inJointPhases(t, 5, func(t *testing.T, c *nodetest.Cluster, key string, n *nodetest.Node, p, joiners []*nodetest.Node) {
+		n.MustPut(t, key, "v", request.WriteOptions{W: request.All})
+		nodetest.Settle()
 		for _, node := range slices.Concat(p, joiners) {
-			if got := node.storedValues(t, key); got != "v" {
-				t.Errorf("%s stores %q", node.host, got)
+			if got := node.StoredValues(t, key); got != "v" {
+				t.Errorf("%s stores %q", node.Host, got)
 			}
 		}
-		joiners[1].mustGet(t, key, "v", request.ReadOptions{}) // through a node that does not serve the partition yet
+		joiners[1].MustGet(t, key, "v", request.ReadOptions{}) // through a node that does not serve the partition yet
 	})
 }
 
 // If no serving replica is reachable, former replicas that have yet to drop their copies act as ordinary fallbacks and
 // store hints.
 func TestLayoutChange_FormerReplicaAsFallback(t *testing.T) {
-	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
+	nodetest.RunAtEachLevel(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
 		n, peer := p[2], others[1]
-		serving := []*testNode{p[0], p[1], others[0]}
-		c.setLayoutEntry(key, ring.Entry{Serving: []ring.NodeID{p[0].self, p[1].self, others[0].self}, Former: []ring.NodeID{n.self, peer.self}, Phase: ring.PhaseDrop})
-		c.disconnect(n, serving...)
-		c.disconnect(peer, serving...)
-		if r := n.mustPut(t, key, "v", request.WriteOptions{}); r.Acks != 2 || n.storedHint(t, key) == nil {
-			t.Errorf("put: %+v, hint: %v", r, n.storedHint(t, key))
+		serving := []*nodetest.Node{p[0], p[1], others[0]}
+		c.SetLayoutEntry(key, ring.Entry{Serving: []ring.NodeID{p[0].Self, p[1].Self, others[0].Self}, Former: []ring.NodeID{n.Self, peer.Self}, Phase: ring.PhaseDrop})
+		c.Disconnect(n, serving...)
+		c.Disconnect(peer, serving...)
+		if r := n.MustPut(t, key, "v", request.WriteOptions{}); r.Acks != 2 || n.StoredHint(t, key) == nil {
+			t.Errorf("put: %+v, hint: %v", r, n.StoredHint(t, key))
 		}
-		n.mustGet(t, key, "v", request.ReadOptions{})
+		n.MustGet(t, key, "v", request.ReadOptions{})
 	})
 }
 
 // If one replica set is unreachable and no fallback is left, nodes of the other set count in its place. W nodes store
 // the write, and the others receive it when they return (law 4).
 func TestLayoutChange_SetsCountForEachOther(t *testing.T) {
-	inJointPhases(t, 5, func(t *testing.T, c *cluster, key string, n *testNode, p, joiners []*testNode) {
-		for name, down := range map[string][]*testNode{"joining replicas": joiners, "leaving replicas": p[1:]} {
-			c.disconnect(n, down...)
-			if r := n.mustPut(t, key, name, request.WriteOptions{}); r.Acks < 2 {
+	inJointPhases(t, 5, func(t *testing.T, c *nodetest.Cluster, key string, n *nodetest.Node, p, joiners []*nodetest.Node) {
+		for name, down := range map[string][]*nodetest.Node{"joining replicas": joiners, "leaving replicas": p[1:]} {
+			c.Disconnect(n, down...)
+			if r := n.MustPut(t, key, name, request.WriteOptions{}); r.Acks < 2 {
 				t.Errorf("without %s: %+v", name, r)
 			}
-			n.mustGet(t, key, name, request.ReadOptions{})
+			n.MustGet(t, key, name, request.ReadOptions{})
 			if _, err := n.Put(t.Context(), "default", key, []byte(name), request.WriteOptions{Strict: request.On}); !errors.Is(err, request.ErrQuorum) {
 				t.Errorf("a strict put without %s: %v", name, err)
 			}
-			c.reconnect(n, down...)
+			c.Reconnect(n, down...)
 			time.Sleep(time.Minute) // until they are marked up and the hints are delivered
 			for _, node := range down {
-				if got := node.storedValues(t, key); got != name {
-					t.Errorf("%s stores %q once it is back, want %q", node.host, got, name)
+				if got := node.StoredValues(t, key); got != name {
+					t.Errorf("%s stores %q once it is back, want %q", node.Host, got, name)
 				}
 			}
 		}
@@ -224,42 +225,42 @@ func TestLayoutChange_SetsCountForEachOther(t *testing.T) {
 // A leaving node may already have reported that it has no hints. It therefore neither accepts nor creates one, even for
 // a sender with an older cluster state.
 func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
-	inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
-		n, old := others[0], c.nodes[0].agent.ClusterState()
-		asFallback := n.beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
+	nodetest.RunAtEachLevel(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
+		n, old := others[0], c.Nodes[0].Agent.ClusterState()
+		asFallback := n.BeginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
 		d := old.Clone()
 		d.Version++
 		d.Change = &ring.Change{Applied: d.Version}
 		for i := range d.Members {
-			if d.Members[i].ID == n.self {
+			if d.Members[i].ID == n.Self {
 				d.Members[i].Going = ring.Leaves
 			}
 		}
 		d, err := d.Seal()
 		if err == nil {
-			err = n.agent.Adopt(t.Context(), d.Raw())
+			err = n.Agent.Adopt(t.Context(), d.Raw())
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := asFallback.storeLocally(t); !errors.Is(err, request.ErrNotReady) {
+		if err := asFallback.StoreLocally(t); !errors.Is(err, request.ErrNotReady) {
 			t.Errorf("the local write returned %v, want ErrNotReady", err)
 		}
-		m := message.Join{Key: asFallback.w.Key, Object: sampleObject(old), Targets: []ring.NodeID{p[0].self}, W: 2}
-		if _, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[1].self, Nonce: 1}, Document: old.Version, Body: m.Encode()}); err == nil {
+		m := message.Join{Key: asFallback.Operation.Key, Object: nodetest.SampleObject(old), Targets: []ring.NodeID{p[0].Self}, W: 2}
+		if _, err := n.Replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[1].Self, Nonce: 1}, Document: old.Version, Body: m.Encode()}); err == nil {
 			t.Error("the leaving node accepted a hint")
 		}
-		if n.storedHint(t, key) != nil {
+		if n.StoredHint(t, key) != nil {
 			t.Error("the leaving node stores a hint")
 		}
 	})
 }
 
 func TestExplain_DuringLayoutChange(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
 		var moved ring.Partition
-		c.startMoveToNode3(func(next *ring.State) {
+		startMoveToNode3(c, func(next *ring.State) {
 			next.Change.Paused = true
 			for p := range next.Layout {
 				if e := &next.Layout[p]; e.Phase == ring.PhaseWait {
@@ -267,15 +268,15 @@ func TestExplain_DuringLayoutChange(t *testing.T) {
 				}
 			}
 		})
-		state := c.nodes[0].agent.ClusterState()
+		state := c.Nodes[0].Agent.ClusterState()
 		key := ""
 		for i := 0; key == ""; i++ {
-			if k, _, _ := c.nthKey(i); ring.PositionOf("default", k).Partition(state.Partitions) == moved {
+			if k, _, _ := c.NthKey(i); ring.PositionOf("default", k).Partition(state.Partitions) == moved {
 				key = k
 			}
 		}
-		c.nodes[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		e, err := c.nodes[1].Explainer.Explain(t.Context(), "default", key)
+		c.Nodes[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
+		e, err := c.Nodes[1].Explainer.Explain(t.Context(), "default", key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -309,17 +310,17 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 		"from three to one, in copy":   {ring.PhaseCopy, 3, 1, request.WriteOptions{}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				key, p, _ := c.nthKey(0)
-				ids := []ring.NodeID{p[0].self, p[1].self, p[2].self}
+			nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				key, p, _ := c.NthKey(0)
+				ids := []ring.NodeID{p[0].Self, p[1].Self, p[2].Self}
 				entry := ring.Entry{Serving: ids[:tc.serving], Next: ids[:tc.second], Phase: tc.phase}
 				if tc.phase == ring.PhaseSwitch {
 					entry.Next, entry.Former = nil, entry.Next
 				}
-				c.setLayoutEntry(key, entry)
+				c.SetLayoutEntry(key, entry)
 
 				tc.options.Strict = request.On
-				w := must.Get(p[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, nil, tc.options))(t)
+				w := must.Get(p[0].Writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, nil, tc.options))(t)
 				if got := w.Params.SecondQuorum; got != tc.need {
 					t.Errorf("the second set needs %d acks, want %d", got, tc.need)
 				}
@@ -328,7 +329,7 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 				}
 
 				// The sole serving replica can acknowledge a write alone only if that is a quorum of the other set too.
-				c.disconnect(p[0], p[1:]...)
+				c.Disconnect(p[0], p[1:]...)
 				_, err := p[0].Put(t.Context(), "default", key, nil, tc.options)
 				if (err == nil) != (tc.need == 1) {
 					t.Errorf("put without the other nodes: %v", err)
@@ -336,21 +337,4 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 			})
 		})
 	}
-}
-
-// While a cluster grows from one node, some partitions have a single replica, so a change feed is not complete unless
-// every member responds.
-func TestLayoutChange_FeedToleratesSmallestSet(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		env := feedEnv{Peers: p[0].peers}
-		if !env.ToleratesUnresponsive("default", 1) {
-			t.Error("three replicas do not tolerate one unresponsive node")
-		}
-
-		c.setLayoutEntry(key, ring.Entry{Serving: []ring.NodeID{p[1].self}, Next: c.layoutEntry(key).Serving, Phase: ring.PhaseWait})
-		if env.ToleratesUnresponsive("default", 1) {
-			t.Error("one replica tolerates one unresponsive node")
-		}
-	})
 }

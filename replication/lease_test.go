@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -22,6 +22,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -32,11 +33,11 @@ import (
 
 // Once a key's first replica holds a lease, its gets send no messages, but still report R responses.
 func TestLease_GetsSendNoMessages(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
+		p[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
 		get := func() {
-			if v := p[0].mustGet(t, key, "v", request.ReadOptions{}); v.Answers.Got != 2 || v.Answers.Primary != 2 {
+			if v := p[0].MustGet(t, key, "v", request.ReadOptions{}); v.Answers.Got != 2 || v.Answers.Primary != 2 {
 				t.Errorf("responses %+v; want two replicas", v.Answers)
 			}
 		}
@@ -53,7 +54,7 @@ func TestLease_GetsSendNoMessages(t *testing.T) {
 			t.Errorf("1,000 gets in a second sent %d messages", sent)
 		}
 		for range 3 {
-			p[0].mustGet(t, key, "v", request.ReadOptions{Strict: request.On})
+			p[0].MustGet(t, key, "v", request.ReadOptions{Strict: request.On})
 		}
 		if sent := p[0].Counters.Messages.Load() - before; sent != 3 {
 			t.Errorf("3 strict gets sent %d messages", sent)
@@ -64,21 +65,21 @@ func TestLease_GetsSendNoMessages(t *testing.T) {
 // A first replica that has missed a put gets no lease for that partition until it has caught up, even to serve other
 // keys.
 func TestLease_NotGrantedForStalePartition(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
 		partition := func(key string) ring.Partition { return ring.PositionOf("default", key).Partition(8) }
 		other := key
 		for n := 0; other == key || partition(other) != partition(key); n++ {
 			other = strconv.Itoa(n)
 		}
 		for _, key := range []string{key, other} {
-			p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
+			p[0].MustPut(t, key, "old", request.WriteOptions{W: request.All})
 		}
 
 		leased := func() bool {
 			before := p[0].Counters.ReadsLeased.Load()
 			for range 60 {
-				p[0].mustGet(t, other, "old", request.ReadOptions{})
+				p[0].MustGet(t, other, "old", request.ReadOptions{})
 				time.Sleep(time.Millisecond)
 			}
 			return p[0].Counters.ReadsLeased.Load() > before
@@ -88,17 +89,17 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 			t.Fatal("no get used a lease")
 		}
 
-		c.disconnect(p[0], p[1])
-		p[1].mustPut(t, key, "new", request.WriteOptions{})
+		c.Disconnect(p[0], p[1])
+		p[1].MustPut(t, key, "new", request.WriteOptions{})
 		time.Sleep(1100 * time.Millisecond) // after a conflicting write, the grantor grants no lease for a second anyway
-		if p[0].storedValues(t, key) != "old" {
+		if p[0].StoredValues(t, key) != "old" {
 			t.Fatal("the node has caught up already")
 		}
 		if leased() {
 			t.Error("gets used a lease for a stale partition")
 		}
 
-		p[0].mustGet(t, key, "new", request.ReadOptions{})
+		p[0].MustGet(t, key, "new", request.ReadOptions{})
 		time.Sleep(time.Second) // read repair has updated the copy, and the grantor's one-second pause is over
 		if !leased() {
 			t.Error("no get used a lease after the node had caught up")
@@ -107,16 +108,16 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 }
 
 // leasedKey returns a key and its replicas, the first of which holds a lease from the third.
-func (c *cluster) leasedKey(t *testing.T, bucket string) (key storage.Key, p []*testNode) {
+func leasedKey(t *testing.T, c *nodetest.Cluster, bucket string) (key storage.Key, p []*nodetest.Node) {
 	t.Helper()
-	state := c.nodes[0].agent.ClusterState()
-	for n := 0; len(p) < 3 || p[0].locator.ListFor(state, key.Position()).Up[1] != p[2].self; n++ {
+	state := c.Nodes[0].Agent.ClusterState()
+	for n := 0; len(p) < 3 || p[0].Locator.ListFor(state, key.Position()).Up[1] != p[2].Self; n++ {
 		key, p = storage.Key{Bucket: bucket, Key: strconv.Itoa(n)}, nil
 		for _, id := range state.Primaries(key.Position().Partition(state.Partitions)) {
-			p = append(p, c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == id })])
+			p = append(p, c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n.Self == id })])
 		}
 	}
-	p[0].skew.Store(int64(100 * time.Millisecond))
+	p[0].ClockOffset.Store(int64(100 * time.Millisecond))
 	value := "0"
 	if b, _ := state.Bucket(bucket); b.Policy == ring.PolicyMerge {
 		value = `{"initial":0}`
@@ -137,16 +138,16 @@ func (c *cluster) leasedKey(t *testing.T, bucket string) (key storage.Key, p []*
 // of a lease. The next put must still replace the missed one, even if the dead node's clock was ahead.
 func TestLease_PutReplacesMissedVersion(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
-		inCluster(t, 4, func(t *testing.T, c *cluster) {
-			must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
+		nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+			must.Get(c.Nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
 			time.Sleep(time.Second)
-			key, p := c.leasedKey(t, "b")
-			c.disconnect(p[0], p[1])
+			key, p := leasedKey(t, c, "b")
+			c.Disconnect(p[0], p[1])
 			must.Get(p[0].Put(t.Context(), "b", key.Key, []byte("1"), request.WriteOptions{}))(t)
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				if n != p[0] {
-					c.disconnect(p[0], n)
-					n.Health.MarkDown(p[0].self, "gone")
+					c.Disconnect(p[0], n)
+					n.Health.MarkDown(p[0].Self, "gone")
 				}
 			}
 			must.Get(p[1].Put(t.Context(), "b", key.Key, []byte("2"), request.WriteOptions{}))(t)
@@ -161,37 +162,37 @@ func TestLease_PutReplacesMissedVersion(t *testing.T) {
 
 // If a grantor receives a put by hinted handoff, gets at the holder see it once the lease has expired.
 func TestLease_GetSeesHintedWrite(t *testing.T) {
-	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
-		key, p := c.leasedKey(t, "default")
-		c.disconnect(p[0], c.nodes...)
-		c.disconnect(p[2], c.nodes...)
-		c.reconnect(p[0], p[2])
-		for _, n := range c.nodes {
+	nodetest.RunAtEachLevel(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := leasedKey(t, c, "default")
+		c.Disconnect(p[0], c.Nodes...)
+		c.Disconnect(p[2], c.Nodes...)
+		c.Reconnect(p[0], p[2])
+		for _, n := range c.Nodes {
 			if n != p[0] && n != p[2] {
-				n.markTimedOut(p[0], p[2])
+				n.MarkTimedOut(p[0], p[2])
 			}
 		}
 		must.Get(p[1].Put(t.Context(), "default", key.Key, []byte("new"), request.WriteOptions{}))(t)
-		c.reconnect(p[2], c.nodes...)
-		for began := time.Now(); p[2].storedValues(t, key.Key) != "new"; time.Sleep(time.Millisecond) {
+		c.Reconnect(p[2], c.Nodes...)
+		for began := time.Now(); p[2].StoredValues(t, key.Key) != "new"; time.Sleep(time.Millisecond) {
 			must.Get(p[0].Get(t.Context(), "default", key.Key, request.ReadOptions{}))(t)
 			if time.Since(began) > 10*time.Second {
 				t.Fatal("the hint was not delivered")
 			}
 		}
 		time.Sleep(lease.GrantDuration)
-		p[0].mustGet(t, key.Key, "new", request.ReadOptions{})
+		p[0].MustGet(t, key.Key, "new", request.ReadOptions{})
 	})
 }
 
 // The link between the first two replicas is broken, so the second coordinates puts while the third still grants leases
 // to the first. At most one put per second waits for a lease to expire.
 func TestLease_BrokenLinkRarelyDelaysPuts(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p := c.leasedKey(t, "default")
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := leasedKey(t, c, "default")
 		m := &staleReadChecker{t: t, key: key.Key, reader: p[0], exclusive: make(chan struct{}, 1)}
 		stop := m.startReading()
-		c.disconnect(p[0], p[1])
+		c.Disconnect(p[0], p[1])
 		late, began := 0, time.Now()
 		for n := int64(1); time.Since(began) < 3*time.Second; n++ {
 			sent := time.Now()
@@ -213,10 +214,10 @@ func TestLease_NoStaleReads(t *testing.T) {
 	var leased int64
 	seeds.Over(t, time.Second, 10, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		d := crashableDisks{}
+		d := nodetest.CrashableDisks{}
 		latency := func(int) { time.Sleep(100 * time.Microsecond) }
-		inClusterWithEnv(t, 3, clusterEnv{disk: d.newDisk, write: latency}, func(t *testing.T, c *cluster) {
-			key, p, _ := c.nthKey(0)
+		nodetest.RunWithEnv(t, 3, nodetest.Env{Disk: d.NewDisk, Write: latency}, func(t *testing.T, c *nodetest.Cluster) {
+			key, p, _ := c.NthKey(0)
 			m := &staleReadChecker{t: t, key: key, reader: p[0], exclusive: make(chan struct{}, 1)}
 			stop := m.startReading()
 
@@ -227,16 +228,16 @@ func TestLease_NoStaleReads(t *testing.T) {
 				time.Sleep(time.Duration(random.IntN(8)) * time.Millisecond)
 				switch broken := random.IntN(3); random.IntN(12) {
 				case 0, 1:
-					c.disconnect(p[broken], p[(broken+1)%3])
+					c.Disconnect(p[broken], p[(broken+1)%3])
 				case 2, 3, 4:
-					c.reconnect(p[0], p[1], p[2])
-					c.reconnect(p[1], p[2])
+					c.Reconnect(p[0], p[1], p[2])
+					c.Reconnect(p[1], p[2])
 				case 5:
 					time.Sleep(1100 * time.Millisecond) // long enough for leases to be granted again
 				case 6:
 					m.exclusive <- struct{}{}
-					i := slices.Index(c.nodes, p[broken])
-					c.restartOnDisk(t, d, i, d.syncedImage(i), nil)
+					i := slices.Index(c.Nodes, p[broken])
+					c.RestartOnDisk(t, d, i, d.SyncedImage(i), nil)
 					<-m.exclusive
 				}
 				if _, err := p[random.IntN(3)].Put(t.Context(), "default", key, []byte(strconv.FormatInt(n, 10)), request.WriteOptions{}); err == nil {
@@ -256,7 +257,7 @@ func TestLease_NoStaleReads(t *testing.T) {
 type staleReadChecker struct {
 	t         *testing.T
 	key       string
-	reader    *testNode
+	reader    *nodetest.Node
 	acked     atomic.Int64  // the latest value that was acknowledged
 	exclusive chan struct{} // a lock that excludes gets while a node restarts
 }
@@ -297,10 +298,10 @@ func (m *staleReadChecker) checkGet() {
 // A grantor's change log reports a put before the grantor acknowledges it. A near cache that is invalidated then may
 // re-read the old value from the lease holder, and must not keep it for long.
 func TestLease_NearCacheDropsStaleValue(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		must.Get(c.Nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
 		time.Sleep(time.Second)
-		key, p := c.leasedKey(t, "b")
+		key, p := leasedKey(t, c, "b")
 
 		cache := nearcache.New(0, 0)
 		cache.Enable()
@@ -327,7 +328,7 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 
-		c.disconnect(p[0], p[1])
+		c.Disconnect(p[0], p[1])
 		acked := make(chan error)
 		go func() {
 			_, err := p[1].Put(t.Context(), "b", key.Key, []byte("1"), request.WriteOptions{})
@@ -356,23 +357,23 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 func TestLease_GetSeesPutAckedByFallback(t *testing.T) {
 	for name, o := range map[string]request.WriteOptions{"put": {}, "put with a condition": {IfMatch: "*"}} {
 		t.Run(name, func(t *testing.T) {
-			inClusterAtEachLevel(t, 4, func(t *testing.T, c *cluster) {
-				key, p := c.leasedKey(t, "default")
-				c.disconnect(p[0], p[1])
-				p[1].Health.MarkDown(p[0].self, "gone")
+			nodetest.RunAtEachLevel(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+				key, p := leasedKey(t, c, "default")
+				c.Disconnect(p[0], p[1])
+				p[1].Health.MarkDown(p[0].Self, "gone")
 				must.Get(p[1].Put(t.Context(), "default", key.Key, []byte("1"), o))(t)
-				p[0].mustGet(t, key.Key, "1", request.ReadOptions{})
+				p[0].MustGet(t, key.Key, "1", request.ReadOptions{})
 			})
 		})
 	}
 }
 
 // freshLease returns a key of a new bucket and its replicas, at the moment when p[2] has granted p[0] a lease.
-func (c *cluster) freshLease(t *testing.T, policy string) (key storage.Key, p []*testNode) {
+func freshLease(t *testing.T, c *nodetest.Cluster, policy string) (key storage.Key, p []*nodetest.Node) {
 	t.Helper()
-	must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
+	must.Get(c.Nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
 	time.Sleep(time.Second)
-	key, p = c.leasedKey(t, "b")
+	key, p = leasedKey(t, c, "b")
 	time.Sleep(time.Second)
 	for before := p[0].Counters.ReadsLeased.Load(); p[0].Counters.ReadsLeased.Load() == before; synctest.Wait() {
 		must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
@@ -381,13 +382,13 @@ func (c *cluster) freshLease(t *testing.T, policy string) (key storage.Key, p []
 }
 
 // partitionHolder cuts the link between the lease holder p[0] and p[1], whose writes then count a fallback.
-func (c *cluster) partitionHolder(p []*testNode) {
-	c.disconnect(p[0], p[1])
-	p[1].Health.MarkDown(p[0].self, "gone")
+func partitionHolder(c *nodetest.Cluster, p []*nodetest.Node) {
+	c.Disconnect(p[0], p[1])
+	p[1].Health.MarkDown(p[0].Self, "gone")
 }
 
 // visibleState returns the value and expiry that a get at n sees.
-func visibleState(t *testing.T, n *testNode, key storage.Key) string {
+func visibleState(t *testing.T, n *nodetest.Node, key storage.Key) string {
 	t.Helper()
 	v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 	if errors.Is(err, request.ErrNotFound) {
@@ -416,12 +417,12 @@ func TestLease_WriteTimesOutBeforeExpiry(t *testing.T) {
 	} {
 		for _, timeout := range []time.Duration{5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond} {
 			t.Run(name+"/"+timeout.String(), func(t *testing.T) {
-				inCluster(t, 4, func(t *testing.T, c *cluster) {
-					key, p := c.freshLease(t, w.policy)
+				nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+					key, p := freshLease(t, c, w.policy)
 					before := visibleState(t, p[0], key)
-					c.partitionHolder(p)
+					partitionHolder(c, p)
 					w.options.Timeout = timeout
-					receipt, err := p[1].coordinateOp(t.Context(), w.op, key, w.value, w.options)
+					receipt, err := p[1].CoordinateOp(t.Context(), w.op, key, w.value, w.options)
 					switch {
 					case err == nil && visibleState(t, p[0], key) == before:
 						t.Errorf("the write was acknowledged, but the holder still returns %q; replicas: %+v", before, receipt.Results)
@@ -440,21 +441,21 @@ func TestLease_WriteTimesOutBeforeExpiry(t *testing.T) {
 func TestLease_WaitInterrupted(t *testing.T) {
 	for _, cause := range []error{context.Canceled, request.ErrClosed} {
 		t.Run(cause.Error(), func(t *testing.T) {
-			inCluster(t, 4, func(t *testing.T, c *cluster) {
-				key, p := c.freshLease(t, ring.PolicySiblings)
-				c.partitionHolder(p)
+			nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+				key, p := freshLease(t, c, ring.PolicySiblings)
+				partitionHolder(c, p)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				result := make(chan error)
 				go func() {
-					_, err := p[1].coordinateOp(ctx, datapath.OpPut, key, "1", request.WriteOptions{})
+					_, err := p[1].CoordinateOp(ctx, datapath.OpPut, key, "1", request.WriteOptions{})
 					result <- err
 				}()
 				time.Sleep(10 * time.Millisecond)
 				if errors.Is(cause, context.Canceled) {
 					cancel()
 				} else {
-					p[1].stop()
+					p[1].Stop()
 				}
 				if err := <-result; !errors.Is(err, cause) || request.OutcomeOf(err) != request.Unknown {
 					t.Errorf("got %v, want %v with an unknown outcome", err, cause)
@@ -467,11 +468,11 @@ func TestLease_WaitInterrupted(t *testing.T) {
 // The coordinator waits for the lease even if it has given up on the grantor: with a short timeout it does so, and
 // turns to a fallback, before the lease expires.
 func TestLease_GrantorSuspected(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		key, p := c.freshLease(t, ring.PolicySiblings)
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := freshLease(t, c, ring.PolicySiblings)
 		before := visibleState(t, p[0], key)
-		c.disconnect(p[0], p[1])
-		must.Get(p[1].coordinateHere(t, key, "1", request.WriteOptions{Timeout: 45 * time.Millisecond}))(t) // p[1] still considers p[0] up
+		c.Disconnect(p[0], p[1])
+		must.Get(p[1].CoordinateHere(t, key, "1", request.WriteOptions{Timeout: 45 * time.Millisecond}))(t) // p[1] still considers p[0] up
 		if visibleState(t, p[0], key) == before {
 			t.Error("the holder misses an acknowledged write")
 		}
@@ -480,11 +481,11 @@ func TestLease_GrantorSuspected(t *testing.T) {
 
 // The coordinator waits for the lease even if the grantor shuts down between applying the write and acknowledging it.
 func TestLease_GrantorShutsDown(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		key, p := c.freshLease(t, ring.PolicySiblings)
-		c.partitionHolder(p)
-		time.AfterFunc(5*time.Millisecond, p[2].stop)
-		must.Get(p[1].coordinateHere(t, key, "1", request.WriteOptions{}))(t)
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := freshLease(t, c, ring.PolicySiblings)
+		partitionHolder(c, p)
+		time.AfterFunc(5*time.Millisecond, p[2].Stop)
+		must.Get(p[1].CoordinateHere(t, key, "1", request.WriteOptions{}))(t)
 		before := p[0].Counters.ReadsLeased.Load()
 		if visibleState(t, p[0], key); p[0].Counters.ReadsLeased.Load() != before {
 			t.Error("the holder still counts the lease after the write was acknowledged")
@@ -495,16 +496,16 @@ func TestLease_GrantorShutsDown(t *testing.T) {
 // A grantor that has applied a write responds only when the lease has expired, even if the call is canceled, as it is at the
 // start of a shutdown. The coordinator does not wait for the lease after a rejection.
 func TestLease_CanceledGrantorStillWaits(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		key, p := c.freshLease(t, ring.PolicySiblings)
-		stored := must.Get(p[2].store.Read(t.Context(), key))(t)
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := freshLease(t, c, ring.PolicySiblings)
+		stored := must.Get(p[2].Store.Read(t.Context(), key))(t)
 		next := stored.Put(causal.Write{Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: stored.MaxStamp().Next(), Value: []byte("1")})
 		join := message.Join{Key: key, Object: next, W: 2}
-		req := &rpc.Request{From: rpc.Peer{ID: p[1].self}, Document: p[1].agent.ClusterState().Version, Body: join.Encode()}
+		req := &rpc.Request{From: rpc.Peer{ID: p[1].Self}, Document: p[1].Agent.ClusterState().Version, Body: join.Encode()}
 
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
-		_, err := p[2].replica.HandleJoin(ctx, req)
+		_, err := p[2].Replica.HandleJoin(ctx, req)
 
 		before := p[0].Counters.ReadsLeased.Load()
 		if visibleState(t, p[0], key); p[0].Counters.ReadsLeased.Load() != before {
@@ -527,15 +528,15 @@ func TestLease_GrantorDelaysAck(t *testing.T) {
 		{"local unsynced", 2, request.WriteOptions{W: 1, Unsynced: request.On}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				key, p := c.freshLease(t, ring.PolicySiblings)
+			nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				key, p := freshLease(t, c, ring.PolicySiblings)
 				before, coordinator := visibleState(t, p[0], key), p[tc.coordinator]
 				for _, n := range p[:tc.coordinator] {
-					c.disconnect(coordinator, n)
-					coordinator.Health.MarkDown(n.self, "gone")
+					c.Disconnect(coordinator, n)
+					coordinator.Health.MarkDown(n.Self, "gone")
 				}
-				must.Get(coordinator.coordinateHere(t, key, "1", tc.options))(t)
-				c.reconnect(p[0], p[2])
+				must.Get(coordinator.CoordinateHere(t, key, "1", tc.options))(t)
+				c.Reconnect(p[0], p[2])
 				leased := p[0].Counters.ReadsLeased.Load()
 				v, err := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 				if p[0].Counters.ReadsLeased.Load() != leased {
@@ -548,9 +549,9 @@ func TestLease_GrantorDelaysAck(t *testing.T) {
 
 // With w=1 the coordinator's own ack is a strict quorum, so the write does not wait for another replica's lease.
 func TestLease_SingleAckDoesNotWait(t *testing.T) {
-	inCluster(t, 4, func(t *testing.T, c *cluster) {
-		key, p := c.freshLease(t, ring.PolicySiblings)
-		c.partitionHolder(p)
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := freshLease(t, c, ring.PolicySiblings)
+		partitionHolder(c, p)
 		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{W: 1, Timeout: 5 * time.Millisecond}))(t)
 	})
 }
@@ -566,19 +567,19 @@ func TestLease_LocalCommitStalls(t *testing.T) {
 		}
 		return nil
 	}
-	inClusterWithDisks(t, 3, func(int) vfs.FS { return faultyFS(&stall, stallWALRotation) }, func(t *testing.T, c *cluster) {
+	nodetest.RunWithDisks(t, 3, func(int) vfs.FS { return nodetest.FaultyFS(&stall, stallWALRotation) }, func(t *testing.T, c *nodetest.Cluster) {
 		resume = make(chan struct{}) // in the bubble, so that virtual time advances during the stall
 		defer close(resume)
-		key, p := c.freshLease(t, ring.PolicySiblings)
+		key, p := freshLease(t, c, ring.PolicySiblings)
 		before := visibleState(t, p[0], key)
 		stall.Store(true)
 		go func() { // overflows the first memtable, which rotates the WAL
 			filler := testcluster.Object(testcluster.Write(1, 1, strings.Repeat("x", 900<<10)))
-			_, _ = p[0].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key.Key}, filler, storage.KindJoin) // the put below checks the stall
+			_, _ = p[0].Replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key.Key}, filler, storage.KindJoin) // the put below checks the stall
 		}()
 		synctest.Wait()
 		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{Timeout: 10 * time.Millisecond}))(t)
-		if stored := joinValues(must.Get(p[0].store.Read(t.Context(), key))(t)); stored != "0" {
+		if stored := nodetest.JoinValues(must.Get(p[0].Store.Read(t.Context(), key))(t)); stored != "0" {
 			t.Fatalf("the local commit did not stall: the holder stores %q", stored)
 		}
 		if visibleState(t, p[0], key) == before {

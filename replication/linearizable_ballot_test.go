@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"context"
@@ -16,36 +16,37 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
 )
 
 // A replica keeps its promise across a restart, whatever its clock shows.
 func TestLinearizable_PromiseSurvivesRestart(t *testing.T) {
-	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
-		key := registerKey
+	nodetest.RunLinearizable(t, 3, func(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node) {
+		key := nodetest.RegisterKey
 		future := causal.StampOf(time.Now().Add(24 * time.Hour))
-		must.Get(p[1].replica.PromiseRegister(t.Context(), key, future))(t)
+		must.Get(p[1].Replica.PromiseRegister(t.Context(), key, future))(t)
 
-		state := p[1].agent.ClusterState()
-		p[1].stop()
-		p[1].openStore(t, p[1].machine.Disk)
-		c.startNode(p[1])
-		must.Do(t, p[1].agent.Adopt(t.Context(), state.Raw()))
-		if promised := p[1].replica.PromisedBallot(key); promised < future {
+		state := p[1].Agent.ClusterState()
+		p[1].Stop()
+		p[1].OpenStore(t, p[1].Machine.Disk)
+		c.StartNode(p[1])
+		must.Do(t, p[1].Agent.Adopt(t.Context(), state.Raw()))
+		if promised := p[1].Replica.PromisedBallot(key); promised < future {
 			t.Errorf("promise is %v after the restart, want %v", promised.Time(), future.Time())
 		}
 
 		// Such a promise blocks nothing.
-		c.splitNetwork(p[:2], p[2:])
+		c.SplitNetwork(p[:2], p[2:])
 		time.Sleep(3 * time.Second)
-		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
-		p[1].expectRegister(t, "v")
+		must.Get(p[0].PutRegister(t, "v", request.WriteOptions{}))(t)
+		p[1].ExpectRegister(t, "v")
 	})
 }
 
 // incrementHere adds one to the register with n as the coordinator, and resolves unknown outcomes by retrying.
-func (n *testNode) incrementHere(ctx context.Context, opID string) error {
+func incrementHere(ctx context.Context, n *nodetest.Node, opID string) error {
 	v, err := n.Get(ctx, "b", "k", request.ReadOptions{})
 	if err != nil {
 		return write.NotWritten(err)
@@ -55,7 +56,7 @@ func (n *testNode) incrementHere(ctx context.Context, opID string) error {
 
 	began := time.Now()
 	put := func() error {
-		_, err := n.coordinateOp(ctx, datapath.OpPut, registerKey, strconv.Itoa(count+1), request.WriteOptions{IfMatch: v.ETag, OpID: opID, RetryAge: time.Since(began)})
+		_, err := n.CoordinateOp(ctx, datapath.OpPut, nodetest.RegisterKey, strconv.Itoa(count+1), request.WriteOptions{IfMatch: v.ETag, OpID: opID, RetryAge: time.Since(began)})
 		return err
 	}
 	err = put()
@@ -70,16 +71,16 @@ func (n *testNode) incrementHere(ctx context.Context, opID string) error {
 
 // All replicas coordinate increments at once, with skewed clocks. The counter equals the number of successes.
 func TestLinearizable_DuelingCoordinators(t *testing.T) {
-	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
-		must.Get(p[0].putRegister(t, "0", request.WriteOptions{}))(t)
+	nodetest.RunLinearizable(t, 3, func(t *testing.T, _ *nodetest.Cluster, p []*nodetest.Node) {
+		must.Get(p[0].PutRegister(t, "0", request.WriteOptions{}))(t)
 
 		var successes atomic.Int64
 		var wg sync.WaitGroup
 		for i, n := range p {
-			n.setClockOffset(time.Duration(i) * 50 * time.Millisecond)
+			n.SetClockOffset(time.Duration(i) * 50 * time.Millisecond)
 			wg.Go(func() {
 				for round := range 40 {
-					err := n.incrementHere(t.Context(), fmt.Sprint(i, "-", round))
+					err := incrementHere(t.Context(), n, fmt.Sprint(i, "-", round))
 					if err == nil {
 						successes.Add(1)
 					} else if request.OutcomeOf(err) == request.Unknown {
@@ -93,21 +94,21 @@ func TestLinearizable_DuelingCoordinators(t *testing.T) {
 		if successes.Load() == 0 {
 			t.Error("no increment succeeded")
 		}
-		p[0].expectRegister(t, fmt.Sprint(successes.Load()))
+		p[0].ExpectRegister(t, fmt.Sprint(successes.Load()))
 	})
 }
 
 // A proposal that only its coordinator accepts is not acknowledged, although the other replicas respond.
 func TestLinearizable_OutrankedProposal(t *testing.T) {
-	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
-		first := p[0].prepareRegisterPut(t, "first", createOnce("first"))
-		c.splitNetwork(p[:1], p[2:])
-		must.Get(p[2].coordinateHere(t, registerKey, "second", createOnce("second")))(t)
+	nodetest.RunLinearizable(t, 3, func(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node) {
+		first := p[0].PrepareRegisterPut(t, "first", nodetest.CreateOnce("first"))
+		c.SplitNetwork(p[:1], p[2:])
+		must.Get(p[2].CoordinateHere(t, nodetest.RegisterKey, "second", nodetest.CreateOnce("second")))(t)
 
-		if _, err := first.commit(t); !errors.Is(err, placement.ErrOutranked) {
+		if _, err := first.Commit(t); !errors.Is(err, placement.ErrOutranked) {
 			t.Errorf("outranked proposal: %v", err)
 		}
-		p[0].expectRegister(t, "second")
+		p[0].ExpectRegister(t, "second")
 	})
 }
 
@@ -115,15 +116,15 @@ func TestLinearizable_OutrankedProposal(t *testing.T) {
 // It blocks no write, and still stores those that need all replicas.
 func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
 	for ahead := 1; ahead <= 2; ahead++ {
-		inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		nodetest.RunLinearizable(t, 3, func(t *testing.T, _ *nodetest.Cluster, p []*nodetest.Node) {
 			future := causal.StampOf(time.Now().Add(time.Hour))
-			must.Get(p[ahead].replica.PromiseRegister(t.Context(), registerKey, future))(t)
+			must.Get(p[ahead].Replica.PromiseRegister(t.Context(), nodetest.RegisterKey, future))(t)
 
 			for range 10 {
-				must.Get(p[0].putRegister(t, "majority", request.WriteOptions{}))(t)
+				must.Get(p[0].PutRegister(t, "majority", request.WriteOptions{}))(t)
 			}
-			must.Get(p[0].putRegister(t, "all", request.WriteOptions{W: request.All}))(t)
-			if got := joinValues(p[ahead].storedRegister(t)); got != "all" {
+			must.Get(p[0].PutRegister(t, "all", request.WriteOptions{W: request.All}))(t)
+			if got := nodetest.JoinValues(p[ahead].StoredRegister(t)); got != "all" {
 				t.Errorf("the replica that is ahead stores %q", got)
 			}
 		})
@@ -133,10 +134,10 @@ func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
 // A replica votes only after its fsync, so a write cannot succeed on its coordinator's disk alone.
 func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 	var isSlow [3]atomic.Bool
-	inClusterWithDisks(t, 3, func(i int) vfs.FS { return faultyFS(&isSlow[i], delayWALFsync) }, func(t *testing.T, c *cluster) {
-		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
+	nodetest.RunWithDisks(t, 3, func(i int) vfs.FS { return nodetest.FaultyFS(&isSlow[i], delayWALFsync) }, func(t *testing.T, c *nodetest.Cluster) {
+		must.Get(c.Nodes[0].CreateBucket(t.Context(), nodetest.LinearizableBucket))(t)
 		time.Sleep(time.Second)
-		w := c.nodes[0].prepareRegisterPut(t, "v", request.WriteOptions{})
+		w := c.Nodes[0].PrepareRegisterPut(t, "v", request.WriteOptions{})
 
 		for i := 1; i < len(isSlow); i++ {
 			isSlow[i].Store(true)
@@ -145,7 +146,7 @@ func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 
 		// Virtual time passes only while the write waits for the disks.
 		began := time.Now()
-		must.Get(w.commit(t))(t)
+		must.Get(w.Commit(t))(t)
 		if time.Since(began) == 0 {
 			t.Error("the write succeeded before a second replica had fsynced it")
 		}
@@ -157,19 +158,19 @@ func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 func TestLinearizable_FullReplicaHidesBallot(t *testing.T) {
 	for _, level := range diskFaultLevels {
 		for full := 1; full <= 2; full++ {
-			inLinearizableClusterAt(t, level, 3, func(t *testing.T, c *cluster, p []*testNode) {
+			nodetest.RunLinearizableAt(t, level, 3, func(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node) {
 				ahead := p[3-full]
-				ahead.setClockOffset(50 * time.Second)
-				c.disconnect(ahead, p[0], p[full])
+				ahead.SetClockOffset(50 * time.Second)
+				c.Disconnect(ahead, p[0], p[full])
 				time.Sleep(time.Minute)
-				if _, err := ahead.putRegister(t, "lost", request.WriteOptions{}); err == nil {
+				if _, err := ahead.PutRegister(t, "lost", request.WriteOptions{}); err == nil {
 					t.Fatal("a put succeeded without a majority")
 				}
 
-				p[full].free.Store(0)
-				c.healAround(ahead, p[0], p[full])
+				p[full].Free.Store(0)
+				c.HealAround(ahead, p[0], p[full])
 				time.Sleep(5 * time.Second)
-				must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+				must.Get(p[0].PutRegister(t, "v", request.WriteOptions{}))(t)
 			})
 		}
 	}

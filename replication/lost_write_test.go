@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -18,15 +19,15 @@ import (
 )
 
 // These tests run schedules on whole nodes in which the hiding of a duplicate could lose an acknowledged write. The
-// searches in package write cover all such schedules, but on a model of the nodes.
+// searches of this package cover all such schedules, but on a model of the nodes.
 
 // schedule runs the attempts of named writes on one key. a, b and c are the key's primaries in order.
 type schedule struct {
-	*cluster
+	*nodetest.Cluster
 	t       *testing.T
 	key     storage.Key
-	a, b, c *testNode
-	others  []*testNode
+	a, b, c *nodetest.Node
+	others  []*nodetest.Node
 }
 
 // A namedWrite has its name as its operation ID.
@@ -56,18 +57,18 @@ const (
 )
 
 func inSchedule(t *testing.T, size int, policy string, f func(s *schedule)) {
-	inSlowCluster(t, size, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		f(&schedule{cluster: c, t: t, key: key, a: p[0], b: p[1], c: p[2], others: p[3:]})
+	nodetest.RunWithLatency(t, size, policy, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		f(&schedule{Cluster: c, t: t, key: key, a: p[0], b: p[1], c: p[2], others: p[3:]})
 	})
 }
 
 // try runs an attempt with n as its coordinator.
-func (s *schedule) try(n *testNode, w namedWrite, kind attemptKind) error {
-	o := request.WriteOptions{OpID: w.name, Context: w.context, Attempt: n.attemptWithin(5 * time.Second).Attempt}
+func (s *schedule) try(n *nodetest.Node, w namedWrite, kind attemptKind) error {
+	o := request.WriteOptions{OpID: w.name, Context: w.context, Attempt: n.AttemptWithin(5 * time.Second).Attempt}
 	if kind == asRetry {
 		o.RetryAge = time.Millisecond
 	}
-	op, err := n.writes.Begin(s.t.Context(), nil, w.op, s.key, []byte(w.body), o)
+	op, err := n.Writes.Begin(s.t.Context(), nil, w.op, s.key, []byte(w.body), o)
 	if err != nil {
 		return err
 	}
@@ -75,14 +76,14 @@ func (s *schedule) try(n *testNode, w namedWrite, kind attemptKind) error {
 		op.Outcome.MarkUnanswered()
 	}
 
-	ctx, cancel := n.lifecycle.WithTimeout(s.t.Context(), op.Params.Timeout)
+	ctx, cancel := n.Lifecycle.WithTimeout(s.t.Context(), op.Params.Timeout)
 	defer cancel()
-	_, err = n.writes.Retry(ctx, op, n.writes.Coordinate)
+	_, err = n.Writes.Retry(ctx, op, n.Writes.Coordinate)
 	return err
 }
 
 // run requires the attempts to be acknowledged, one after another.
-func (s *schedule) run(n *testNode, kind attemptKind, writes ...namedWrite) {
+func (s *schedule) run(n *nodetest.Node, kind attemptKind, writes ...namedWrite) {
 	s.t.Helper()
 	for _, w := range writes {
 		must.Do(s.t, s.try(n, w, kind))
@@ -91,7 +92,7 @@ func (s *schedule) run(n *testNode, kind attemptKind, writes ...namedWrite) {
 
 // strandOnA cuts a off after it has stored the attempts, and before it has replicated them.
 func (s *schedule) strandOnA(kind attemptKind, writes ...namedWrite) {
-	hold := s.a.machine.Hold(message.MethodJoin)
+	hold := s.a.Machine.Hold(message.MethodJoin)
 	var attempts sync.WaitGroup
 	for _, w := range writes {
 		attempts.Go(func() {
@@ -110,13 +111,13 @@ func (s *schedule) strandOnA(kind attemptKind, writes ...namedWrite) {
 
 // cutOffA leaves b and c with the majority.
 func (s *schedule) cutOffA() {
-	s.reconnect(s.b, s.c)
-	s.splitNetwork([]*testNode{s.a}, []*testNode{s.b, s.c})
+	s.Reconnect(s.b, s.c)
+	s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b, s.c})
 }
 
 // splitWithFallbacks gives a a quorum on one side of a network partition, and b and c on the other.
 func (s *schedule) splitWithFallbacks() {
-	s.splitNetwork([]*testNode{s.a, s.others[0]}, []*testNode{s.b, s.c, s.others[1]})
+	s.SplitNetwork([]*nodetest.Node{s.a, s.others[0]}, []*nodetest.Node{s.b, s.c, s.others[1]})
 }
 
 // forgetWrites puts as many values through a as the key remembers.
@@ -126,7 +127,7 @@ func (s *schedule) forgetWrites() {
 	}
 }
 
-func (s *schedule) readContext(n *testNode) request.Context {
+func (s *schedule) readContext(n *nodetest.Node) request.Context {
 	return must.Get(n.Get(s.t.Context(), s.key.Bucket, s.key.Key, request.ReadOptions{}))(s.t).Context
 }
 
@@ -139,8 +140,8 @@ func (s *schedule) oldContext() request.Context {
 
 // healAndRead ends all faults, and returns the sorted values that the replicas have together.
 func (s *schedule) healAndRead() (values []string) {
-	for i, n := range s.nodes {
-		s.reconnect(n, s.nodes[:i]...)
+	for i, n := range s.Nodes {
+		s.Reconnect(n, s.Nodes[:i]...)
 	}
 	time.Sleep(3 * time.Second)
 
@@ -177,7 +178,7 @@ func TestLostWrite_RetryAcrossPartition(t *testing.T) {
 func TestLostWrite_FailoverAfterPutWithContext(t *testing.T) {
 	inSchedule(t, 3, ring.PolicySiblings, func(s *schedule) {
 		old := s.oldContext()
-		s.splitNetwork([]*testNode{s.a}, []*testNode{s.b})
+		s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b})
 		s.run(s.a, asFirst, putOf("x"), putOf("y"))
 		current := s.readContext(s.a)
 
@@ -193,11 +194,11 @@ func TestLostWrite_FailoverAfterPutWithContext(t *testing.T) {
 func TestLostWrite_FailoverBeforeFollowUp(t *testing.T) {
 	inSchedule(t, 3, ring.PolicySiblings, func(s *schedule) {
 		old := s.oldContext()
-		s.splitNetwork([]*testNode{s.a}, []*testNode{s.b})
+		s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b})
 		s.run(s.a, asFirst, putOf("x"), putOf("y"))
 		s.cutOffA()
 
-		hold := s.b.machine.Hold(message.MethodJoin)
+		hold := s.b.Machine.Hold(message.MethodJoin)
 		results := make(chan error, 2)
 		go func() { results <- s.try(s.b, putOf("z"), asFirst) }()
 		hold.Await()
@@ -218,7 +219,7 @@ func TestLostWrite_PinOfEvictedRecord(t *testing.T) {
 		old := s.oldContext()
 		s.run(s.a, asFirst, putOf("x"))
 		time.Sleep(time.Second)
-		s.splitNetwork([]*testNode{s.a}, []*testNode{s.b})
+		s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b})
 		s.forgetWrites()
 
 		s.strandOnA(asRetry, putOf("x"))
@@ -232,9 +233,9 @@ func TestLostWrite_PinOfEvictedRecord(t *testing.T) {
 // eight later puts, and a context of the first version must not hide it.
 func TestLostWrite_FailoverWithSlowClock(t *testing.T) {
 	inSchedule(t, 3, ring.PolicySiblings, func(s *schedule) {
-		s.b.setClockOffset(-time.Second)
+		s.b.SetClockOffset(-time.Second)
 		s.oldContext()
-		s.splitNetwork([]*testNode{s.a}, []*testNode{s.b})
+		s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b})
 		s.run(s.a, asFirst, putOf("x"))
 		first := s.readContext(s.a)
 		s.forgetWrites()
@@ -269,10 +270,10 @@ func TestLostWrite_DocumentWritesCross(t *testing.T) {
 // Two coordinators each put a document, and repeat it over the other's. Without any retry, they must not leave it empty.
 func TestLostWrite_DocumentRepeatsCross(t *testing.T) {
 	inSchedule(t, 3, ring.PolicyMerge, func(s *schedule) {
-		s.splitNetwork([]*testNode{s.c}, []*testNode{s.a, s.b})
+		s.SplitNetwork([]*nodetest.Node{s.c}, []*nodetest.Node{s.a, s.b})
 
 		// Each put reads before the other is stored, and both are replicated at once.
-		holds := []*testcluster.Hold{s.a.machine.Hold(message.MethodJoin), s.b.machine.Hold(message.MethodJoin)}
+		holds := []*testcluster.Hold{s.a.Machine.Hold(message.MethodJoin), s.b.Machine.Hold(message.MethodJoin)}
 		results := make(chan error, 2)
 		go func() { results <- s.try(s.a, putOf(`{"f":1}`), asFirst) }()
 		go func() { results <- s.try(s.b, putOf(`{"g":1}`), asFirst) }()
@@ -284,7 +285,7 @@ func TestLostWrite_DocumentRepeatsCross(t *testing.T) {
 		}
 		must.Do(s.t, errors.Join(<-results, <-results))
 
-		if repeats := s.a.writes.Counters.Overwrites.Load() * s.b.writes.Counters.Overwrites.Load(); repeats == 0 {
+		if repeats := s.a.Writes.Counters.Overwrites.Load() * s.b.Writes.Counters.Overwrites.Load(); repeats == 0 {
 			s.t.Error("one of the puts has not missed the other")
 		}
 		if got := s.healAndRead(); len(got) == 0 {
@@ -333,7 +334,7 @@ func TestLostWrite_ResentBatchEndsWithFirstItem(t *testing.T) {
 		runBatch := func(retryAge time.Duration, afterItem func()) (errs []error) {
 			var items []request.Item
 			for _, value := range []string{"x", "y"} {
-				o := request.WriteOptions{OpID: value, RetryAge: retryAge, Attempt: s.c.attemptWithin(5 * time.Second).Attempt}
+				o := request.WriteOptions{OpID: value, RetryAge: retryAge, Attempt: s.c.AttemptWithin(5 * time.Second).Attempt}
 				items = append(items, request.Item{Put: s.key.Key, Value: []byte(value), Write: o})
 			}
 			request.RunBatch(s.t.Context(), s.c.Coordinator, s.key.Bucket, items, request.BatchOptions{}, func(_ int, r request.BatchResult) {
@@ -345,7 +346,7 @@ func TestLostWrite_ResentBatchEndsWithFirstItem(t *testing.T) {
 
 		must.Do(s.t, errors.Join(runBatch(0, func() {})...))
 		time.Sleep(time.Second)
-		s.splitNetwork([]*testNode{s.a}, []*testNode{s.b})
+		s.SplitNetwork([]*nodetest.Node{s.a}, []*nodetest.Node{s.b})
 		s.forgetWrites()
 
 		errs := runBatch(time.Second, s.cutOffA)
@@ -366,14 +367,14 @@ func TestLostWrite_LongBatchIsResent(t *testing.T) {
 				s.key.Key = fmt.Sprint("k", stored)
 				var items []request.Item
 				for i := range length {
-					items = append(items, request.Item{Put: s.key.Key, Value: fmt.Appendf(nil, `{"n":%d}`, i), Write: s.c.attemptWithin(5 * time.Second)})
+					items = append(items, request.Item{Put: s.key.Key, Value: fmt.Appendf(nil, `{"n":%d}`, i), Write: s.c.AttemptWithin(5 * time.Second)})
 				}
-				must.Do(s.t, errors.Join(s.c.runBatch(s.t, s.key.Bucket, items[:stored])...))
+				must.Do(s.t, errors.Join(runBatch(s.t, s.c, s.key.Bucket, items[:stored])...))
 
 				for i := range items {
 					items[i].Write.RetryAge = time.Millisecond
 				}
-				for i, err := range s.c.runBatch(s.t, s.key.Bucket, items) {
+				for i, err := range runBatch(s.t, s.c, s.key.Bucket, items) {
 					if err != nil {
 						s.t.Errorf("%s, after %d items: item %d returned %v", policy, stored, i, err)
 					}
@@ -394,9 +395,9 @@ func TestMerge_LastFieldsAreDroppedConcurrently(t *testing.T) {
 		s.run(s.b, asFirst, updateOf("y", `{"drop":["g"]}`))
 		s.healAndExpect()
 
-		for _, n := range []*testNode{s.a, s.b, s.c} {
-			if stored := must.Get(n.store.Read(t.Context(), s.key))(t); len(stored.Live(0)) > 0 {
-				t.Errorf("%s still stores a field", n.host)
+		for _, n := range []*nodetest.Node{s.a, s.b, s.c} {
+			if stored := must.Get(n.Store.Read(t.Context(), s.key))(t); len(stored.Live(0)) > 0 {
+				t.Errorf("%s still stores a field", n.Host)
 			}
 		}
 	})

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -10,21 +10,11 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
-
-// missWrite runs a write while p[0] is cut off, and then lets p[0] reach p[2] but not p[1], which has the hint.
-func (c *cluster) missWrite(p []*testNode, write func()) {
-	c.splitNetwork(p[:1], p[1:])
-	write()
-
-	c.reconnect(p[0], p[2])
-	for !p[0].Health.Up(p[2].self) || !p[2].Health.Up(p[0].self) {
-		time.Sleep(time.Millisecond)
-	}
-}
 
 // An update has the result that it would have on a single server, although its coordinator has missed the write before.
 func TestMerge_StaleCoordinator(t *testing.T) {
@@ -42,20 +32,20 @@ func TestMerge_StaleCoordinator(t *testing.T) {
 		"add to a string":       {missed: `{"set":{"tags":"x"}}`, update: `{"add":{"tags":["y"]}}`, want: `{"eggs":3,"tags":"x"}`, wantErr: request.ErrBadUpdate},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-				must.Do(t, p[0].mergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{W: request.All}))
-				c.missWrite(p, func() {
+			nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				must.Do(t, p[0].MergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{W: request.All}))
+				c.MissWrite(p, func() {
 					if tc.missed == deleteCart {
 						must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
 					} else {
-						must.Do(t, p[1].mergeUpdate(t, key, tc.missed, request.WriteOptions{}))
+						must.Do(t, p[1].MergeUpdate(t, key, tc.missed, request.WriteOptions{}))
 					}
 				})
 
-				if err := p[0].mergeUpdate(t, key, tc.update, request.WriteOptions{}); !errors.Is(err, tc.wantErr) {
+				if err := p[0].MergeUpdate(t, key, tc.update, request.WriteOptions{}); !errors.Is(err, tc.wantErr) {
 					t.Errorf("the update returned %v, want %v", err, tc.wantErr)
 				}
-				p[2].expectDocument(t, key, tc.want)
+				expectDocument(t, p[2], key, tc.want)
 			})
 		})
 	}
@@ -63,30 +53,30 @@ func TestMerge_StaleCoordinator(t *testing.T) {
 
 // A fallback that coordinates an update reads the primaries too, if it can reach them.
 func TestMerge_FallbackReadsPrimaries(t *testing.T) {
-	inCluster(t, 5, func(t *testing.T, c *cluster) {
-		key, p := c.createBucketAndKey(t, ring.PolicyMerge)
-		must.Do(t, p[0].mergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{W: request.All}))
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateBucketAndKey(t, ring.PolicyMerge)
+		must.Do(t, p[0].MergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{W: request.All}))
 
 		// Coordinate on the fallback, as for a forwarding node that cannot reach the primaries.
-		w := must.Get(p[4].writes.Begin(t.Context(), nil, datapath.OpMerge, key, []byte(`{"set":{"eggs":1}}`), request.WriteOptions{}))(t)
-		must.Get(p[4].writes.Coordinate(t.Context(), w))(t)
-		p[0].wantDocument(t, key, `{"eggs":1}`)
+		w := must.Get(p[4].Writes.Begin(t.Context(), nil, datapath.OpMerge, key, []byte(`{"set":{"eggs":1}}`), request.WriteOptions{}))(t)
+		must.Get(p[4].Writes.Coordinate(t.Context(), w))(t)
+		wantDocument(t, p[0], key, `{"eggs":1}`)
 	})
 }
 
 // An update is not applied to a copy that may be stale, although the replicas would acknowledge it.
 func TestMerge_FailsWithoutItsRead(t *testing.T) {
-	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.missWrite(p, func() { must.Do(t, p[1].mergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{})) })
+	nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		c.MissWrite(p, func() { must.Do(t, p[1].MergeUpdate(t, key, `{"inc":{"eggs":3}}`, request.WriteOptions{})) })
 
-		reads := p[0].machine.Hold(message.MethodRead)
-		err := p[0].mergeUpdate(t, key, `{"set":{"eggs":1}}`, request.WriteOptions{})
+		reads := p[0].Machine.Hold(message.MethodRead)
+		err := p[0].MergeUpdate(t, key, `{"set":{"eggs":1}}`, request.WriteOptions{})
 		reads.Release()
 
 		if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
 			t.Errorf("got %v, want a quorum error with the outcome none", err)
 		}
-		p[2].wantDocument(t, key, `{"eggs":3}`)
+		wantDocument(t, p[2], key, `{"eggs":3}`)
 	})
 }
 
@@ -94,19 +84,19 @@ func TestMerge_FailsWithoutItsRead(t *testing.T) {
 func TestMerge_AvailableOnBothSides(t *testing.T) {
 	for _, minority := range [][2]int{{0, 1}, {0, 3}, {2, 4}, {3, 4}} {
 		t.Run(fmt.Sprint(minority), func(t *testing.T) {
-			inSlowCluster(t, 5, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			nodetest.RunWithLatency(t, 5, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 				a, b := p[minority[0]], p[minority[1]]
 				for _, n := range p {
 					if n != a && n != b {
-						c.disconnect(n, a, b)
+						c.Disconnect(n, a, b)
 					}
 				}
 
 				var writers sync.WaitGroup
 				for _, n := range p {
 					writers.Go(func() {
-						if err := n.mergeUpdate(t, key, `{"inc":{"n":1}}`, request.WriteOptions{}); err != nil {
-							t.Errorf("%s: %v", n.host, err)
+						if err := n.MergeUpdate(t, key, `{"inc":{"n":1}}`, request.WriteOptions{}); err != nil {
+							t.Errorf("%s: %v", n.Host, err)
 						}
 					})
 				}
@@ -133,8 +123,8 @@ func TestMerge_CallsPerIncrement(t *testing.T) {
 		"hot key, strict": {callers: 64, each: 5, options: request.WriteOptions{Strict: request.On}, maxCalls: 0.7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-				must.Do(t, p[0].mergeUpdate(t, key, `{"inc":{"n":0}}`, request.WriteOptions{W: request.All}))
+			nodetest.RunWithLatency(t, 3, ring.PolicyMerge, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				must.Do(t, p[0].MergeUpdate(t, key, `{"inc":{"n":0}}`, request.WriteOptions{W: request.All}))
 				callsBefore := p[0].Counters.Messages.Load()
 				began := time.Now()
 
@@ -143,7 +133,7 @@ func TestMerge_CallsPerIncrement(t *testing.T) {
 					callers.Go(func() {
 						for range tc.each {
 							time.Sleep(tc.pause)
-							if err := p[0].mergeUpdate(t, key, `{"inc":{"n":1}}`, tc.options); err != nil {
+							if err := p[0].MergeUpdate(t, key, `{"inc":{"n":1}}`, tc.options); err != nil {
 								t.Error(err)
 							}
 						}
@@ -157,7 +147,7 @@ func TestMerge_CallsPerIncrement(t *testing.T) {
 				if calls > tc.maxCalls {
 					t.Errorf("an increment took %.2f calls, want at most %.2f", calls, tc.maxCalls)
 				}
-				p[1].wantDocument(t, key, fmt.Sprintf(`{"n":%d}`, total))
+				wantDocument(t, p[1], key, fmt.Sprintf(`{"n":%d}`, total))
 			})
 		})
 	}

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -24,20 +25,20 @@ import (
 
 // A retry of a known operation creates no new version, on any coordinator, even if its precondition no longer holds.
 func TestPut_RetryIsIdempotent(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
 		o := request.WriteOptions{W: request.All, OpID: "op", IfNoneMatch: "*"}
-		first := p[0].mustPut(t, key, "v", o)
+		first := p[0].MustPut(t, key, "v", o)
 		for _, n := range p {
-			again := n.mustPut(t, key, "v", o)
+			again := n.MustPut(t, key, "v", o)
 			if again.ETag != first.ETag || again.Siblings != 1 || again.Acks != 3 || again.Durable != 3 {
-				t.Errorf("retry at %s: %+v, want the original version", n.host, again)
+				t.Errorf("retry at %s: %+v, want the original version", n.Host, again)
 			}
 		}
 		if _, err := p[1].Put(t.Context(), "default", key, []byte("other"), o); !errors.Is(err, request.ErrPrecondition) {
 			t.Errorf("the same ID with a different value must be a new operation: %v", err)
 		}
-		if o, err := p[0].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}); err != nil || len(o.Context.Dots()) != 1 {
+		if o, err := p[0].Store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}); err != nil || len(o.Context.Dots()) != 1 {
 			t.Errorf("dots %v, %v; want one", o.Context.Dots(), err)
 		}
 	})
@@ -45,21 +46,21 @@ func TestPut_RetryIsIdempotent(t *testing.T) {
 
 // The late retry of a plain put, which reads no other replica, does not replace the put that followed it.
 func TestPut_LateRetryReplacesNothing(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
 		first := request.WriteOptions{W: request.All, OpID: "first"}
-		p[0].mustPut(t, key, "1", first)
-		p[0].mustPut(t, key, "2", request.WriteOptions{W: request.All})
+		p[0].MustPut(t, key, "1", first)
+		p[0].MustPut(t, key, "2", request.WriteOptions{W: request.All})
 
-		p[1].mustPut(t, key, "1", first)
-		p[2].mustGet(t, key, "2", request.ReadOptions{R: request.All})
+		p[1].MustPut(t, key, "1", first)
+		p[2].MustGet(t, key, "2", request.ReadOptions{R: request.All})
 	})
 }
 
 // A canceled put stores nothing, because its client may since have written a newer value through another node.
 func TestPut_CanceledContext(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		for _, n := range p {
@@ -75,7 +76,7 @@ func TestPut_CanceledContext(t *testing.T) {
 
 // Without failures, one node coordinates all writes of a key, so no update is lost and no put is repeated.
 func TestPut_OneCoordinatorPerKey(t *testing.T) {
-	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	nodetest.RunWithBucket(t, ring.PolicySiblings, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 		const callers, each = 30, 10
 		var all sync.WaitGroup
 		for i := range callers {
@@ -108,14 +109,14 @@ func TestPut_OneCoordinatorPerKey(t *testing.T) {
 		}
 		for _, n := range p {
 			if twice := n.Counters.Overwrites.Load(); twice > 0 {
-				t.Errorf("%s wrote %d puts twice", n.host, twice)
+				t.Errorf("%s wrote %d puts twice", n.Host, twice)
 			}
 		}
 	})
 }
 
 type bucketClient struct {
-	n      *testNode
+	n      *nodetest.Node
 	bucket string
 }
 
@@ -129,17 +130,17 @@ func (k bucketClient) Put(ctx context.Context, key string, value []byte, o reque
 
 // A fallback that coordinates a write counts its own hint towards W only in place of a primary that fails.
 func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
-	inClusterAtEachLevel(t, 5, func(t *testing.T, c *cluster) {
-		key, p, others := c.nthKey(0)
+	nodetest.RunAtEachLevel(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, others := c.NthKey(0)
 		n := others[0]
 		put := func() request.Receipt {
-			w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
-			return must.Get(n.writes.Coordinate(t.Context(), w))(t)
+			w := must.Get(n.Writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
+			return must.Get(n.Writes.Coordinate(t.Context(), w))(t)
 		}
 		if r := put(); r.Acks != 3 || r.Primary != 3 || r.Hinted != 0 {
 			t.Errorf("with all primaries up: %+v", r)
 		}
-		c.net.Kill(p[0].host) // no node has detected this yet
+		c.Net.Kill(p[0].Host) // no node has detected this yet
 		if r := put(); r.Acks != 3 || r.Primary != 2 || r.Hinted != 1 {
 			t.Errorf("with one dead: %+v", r)
 		}
@@ -147,37 +148,37 @@ func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
 }
 
 func TestPut_SlowPrimaryDirtyDeadPrimaryHinted(t *testing.T) {
-	inClusterAtEachLevel(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		c.disconnect(p[0], p[1])
-		time.AfterFunc(20*time.Millisecond, func() { c.reconnect(p[0], p[1]) })
-		p[0].mustPut(t, key, "v", request.WriteOptions{})
+	nodetest.RunAtEachLevel(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p, _ := c.NthKey(0)
+		c.Disconnect(p[0], p[1])
+		time.AfterFunc(20*time.Millisecond, func() { c.Reconnect(p[0], p[1]) })
+		p[0].MustPut(t, key, "v", request.WriteOptions{})
 		time.Sleep(time.Second)
-		if h := p[0].storedHint(t, key); h != nil || p[1].storedValues(t, key) != "v" {
-			t.Errorf("the slow primary stores %q, and has the hint %+v", p[1].storedValues(t, key), h)
+		if h := p[0].StoredHint(t, key); h != nil || p[1].StoredValues(t, key) != "v" {
+			t.Errorf("the slow primary stores %q, and has the hint %+v", p[1].StoredValues(t, key), h)
 		}
 
-		p[0].dropOutgoing.Store(true)
-		p[2].dropOutgoing.Store(true) // or it could learn of the new cluster state and reject the write too
-		next := p[1].agent.ClusterState().Clone()
+		p[0].DropOutgoing.Store(true)
+		p[2].DropOutgoing.Store(true) // or it could learn of the new cluster state and reject the write too
+		next := p[1].Agent.ClusterState().Clone()
 		next.Version++
 		for i := range next.Layout {
 			next.Layout[i].Changed = next.Version
 		}
-		if next, err := next.Seal(); err != nil || p[1].agent.Adopt(t.Context(), next.Raw()) != nil {
+		if next, err := next.Seal(); err != nil || p[1].Agent.Adopt(t.Context(), next.Raw()) != nil {
 			t.Fatalf("cannot set up a primary that rejects writes: %v", err)
 		}
 
-		p[0].mustPut(t, key, "refused", request.WriteOptions{})
-		settle()
-		if h := p[0].storedHint(t, key); h != nil || p[0].Counters.Dirty.Load() != 1 {
+		p[0].MustPut(t, key, "refused", request.WriteOptions{})
+		nodetest.Settle()
+		if h := p[0].StoredHint(t, key); h != nil || p[0].Counters.Dirty.Load() != 1 {
 			t.Errorf("the rejecting primary has the hint %+v, and %d writes are dirty", h, p[0].Counters.Dirty.Load())
 		}
 
-		c.net.Kill(p[1].host)
-		p[0].mustPut(t, key, "w", request.WriteOptions{})
-		settle()
-		if h := p[0].storedHint(t, key); h == nil || h.Object != nil || len(h.Targets) != 1 || h.Targets[0] != p[1].self {
+		c.Net.Kill(p[1].Host)
+		p[0].MustPut(t, key, "w", request.WriteOptions{})
+		nodetest.Settle()
+		if h := p[0].StoredHint(t, key); h == nil || h.Object != nil || len(h.Targets) != 1 || h.Targets[0] != p[1].Self {
 			t.Errorf("hint for the dead primary: %+v, want a reference hint", h)
 		}
 	})
@@ -185,21 +186,21 @@ func TestPut_SlowPrimaryDirtyDeadPrimaryHinted(t *testing.T) {
 
 // When the limit on background tasks is reached, a put leaves a slow replica to anti-entropy instead of waiting for it.
 func TestPut_BackgroundLimitReached(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
 		const slow = 90 * time.Millisecond
-		key, p, _ := c.nthKey(0)
-		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		p[1].rpc.Handle(message.MethodJoin, rpc.Spawn, p[1].replica.WithEpochCheck(func(ctx context.Context, r *rpc.Request) ([]byte, error) {
+		key, p, _ := c.NthKey(0)
+		p[0].MustPut(t, key, "v", request.WriteOptions{W: request.All})
+		p[1].RPC.Handle(message.MethodJoin, rpc.Spawn, p[1].Replica.WithEpochCheck(func(ctx context.Context, r *rpc.Request) ([]byte, error) {
 			time.Sleep(slow)
-			return p[1].replica.HandleJoin(ctx, r)
+			return p[1].Replica.HandleJoin(ctx, r)
 		}))
 		time.Sleep(time.Second) // lets the first put's background work finish
 		var ends []func()       // releases the background slots that we exhaust below
-		for end, err := p[0].lifecycle.ReserveAsync(); err == nil; end, err = p[0].lifecycle.ReserveAsync() {
+		for end, err := p[0].Lifecycle.ReserveAsync(); err == nil; end, err = p[0].Lifecycle.ReserveAsync() {
 			ends = append(ends, end)
 		}
 		began := time.Now()
-		p[0].mustPut(t, key, "w", request.WriteOptions{})
+		p[0].MustPut(t, key, "w", request.WriteOptions{})
 		if elapsed := time.Since(began); elapsed >= slow {
 			t.Errorf("a put with two fast replicas took %v", elapsed)
 		}
@@ -214,12 +215,12 @@ func TestPut_BackgroundLimitReached(t *testing.T) {
 
 // A full send queue is a local problem, and does not mark the peer down.
 func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
-	inClusterWithEnv(t, 3, clusterEnv{write: limitBandwidth, queue: 1 << 20}, func(t *testing.T, c *cluster) {
-		previous, p, _ := c.nthKey(0)
+	nodetest.RunWithEnv(t, 3, nodetest.Env{Write: limitBandwidth, Queue: 1 << 20}, func(t *testing.T, c *nodetest.Cluster) {
+		previous, p, _ := c.NthKey(0)
 		var rejected atomic.Int64
 		var puts sync.WaitGroup
 		for range 20 {
-			key := p[0].anotherKeyOf(t, storage.Key{Bucket: "default", Key: previous}) // puts of one key would share a message
+			key := p[0].AnotherKeyOf(t, storage.Key{Bucket: "default", Key: previous}) // puts of one key would share a message
 			previous = key
 			puts.Go(func() {
 				r, _ := p[0].Put(t.Context(), "default", key, make([]byte, 128<<10), request.WriteOptions{W: request.All})
@@ -234,8 +235,8 @@ func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
 			})
 		}
 		puts.Wait()
-		if rejected.Load() == 0 || !p[0].Health.Up(p[1].self) || !p[0].Health.Up(p[2].self) {
-			t.Errorf("%d calls were rejected; peers up: %v, %v", rejected.Load(), p[0].Health.Up(p[1].self), p[0].Health.Up(p[2].self))
+		if rejected.Load() == 0 || !p[0].Health.Up(p[1].Self) || !p[0].Health.Up(p[2].Self) {
+			t.Errorf("%d calls were rejected; peers up: %v, %v", rejected.Load(), p[0].Health.Up(p[1].Self), p[0].Health.Up(p[2].Self))
 		}
 	})
 }
@@ -243,29 +244,29 @@ func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
 // A detached write round ends without a goroutine if the last reply is a clean ack. Any other reply, or none, starts
 // collectLateAcks.
 func TestPut_LateAckHandling(t *testing.T) {
-	yes := func(n *testNode) []byte { return n.peers.AppendEpochs(message.EncodeAckFlags(true, false), 0) }
+	yes := func(n *nodetest.Node) []byte { return n.Peers.AppendEpochs(message.EncodeAckFlags(true, false), 0) }
 	for name, tc := range map[string]struct {
-		deliver func(r *fanout.Round, from *testNode)
+		deliver func(r *fanout.Round, from *nodetest.Node)
 		settled bool
 	}{
-		"clean ack": {func(r *fanout.Round, from *testNode) { r.Deliver(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
-		"an error":  {func(r *fanout.Round, _ *testNode) { r.Deliver(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
-		"ack without fsync": {func(r *fanout.Round, from *testNode) {
-			r.Deliver(rpc.Reply{Tag: 1, Body: from.peers.AppendEpochs([]byte{0}, 0)})
+		"clean ack": {func(r *fanout.Round, from *nodetest.Node) { r.Deliver(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
+		"an error":  {func(r *fanout.Round, _ *nodetest.Node) { r.Deliver(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
+		"ack without fsync": {func(r *fanout.Round, from *nodetest.Node) {
+			r.Deliver(rpc.Reply{Tag: 1, Body: from.Peers.AppendEpochs([]byte{0}, 0)})
 		}, true},
-		"no reply":           {func(*fanout.Round, *testNode) { time.Sleep(baseReplicaTimeout) }, true},
+		"no reply":           {func(*fanout.Round, *nodetest.Node) { time.Sleep(nodetest.BaseReplicaTimeout) }, true},
 		"ack already queued": {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, func(t *testing.T, c *cluster) {
-				n, other := c.nodes[0], c.nodes[1]
-				r := &n.newTestRound(t.Context(), t, func(body []byte) error {
+			nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				n, other := c.Nodes[0], c.Nodes[1]
+				r := &n.NewPingRound(t.Context(), t, func(body []byte) error {
 					if !bytes.Equal(body, yes(other)) {
 						return message.ErrMalformed
 					}
 					return nil
 				}).Round
-				r.AddCall(quorum.Member{Node: other.self}, nil)
+				r.AddCall(quorum.Member{Node: other.Self}, nil)
 				if tc.deliver == nil { // the reply arrives before detach
 					r.Deliver(rpc.Reply{Tag: 1, Body: yes(other)})
 				}
@@ -275,7 +276,7 @@ func TestPut_LateAckHandling(t *testing.T) {
 				if tc.deliver != nil {
 					tc.deliver(r, other)
 				}
-				settle()
+				nodetest.Settle()
 
 				if len(ended) != 1 {
 					t.Fatalf("%d callbacks ran, want 1", len(ended))

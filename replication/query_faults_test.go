@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -20,7 +21,7 @@ import (
 var wholeIndex = request.ScanOptions{Query: &request.Query{Index: "ix"}}
 
 // putNumbered stores count keys in bucket b, and returns them in the order of their field n, which is not that of the keys.
-func (n *testNode) putNumbered(t *testing.T, count int) (keys []string) {
+func putNumbered(t *testing.T, n *nodetest.Node, count int) (keys []string) {
 	t.Helper()
 	for i := range count {
 		keys = append(keys, fmt.Sprint("k", i))
@@ -29,24 +30,24 @@ func (n *testNode) putNumbered(t *testing.T, count int) (keys []string) {
 	return keys
 }
 
-func (n *testNode) expectIndexed(t *testing.T, r request.Count, want []string) {
+func expectIndexed(t *testing.T, n *nodetest.Node, r request.Count, want []string) {
 	t.Helper()
-	if got := n.find(t, r); got != strings.Join(want, " ") {
-		t.Errorf("%s lists %s, want %s", n.host, got, want)
+	if got := queryIndex(t, n, r); got != strings.Join(want, " ") {
+		t.Errorf("%s lists %s, want %s", n.Host, got, want)
 	}
 }
 
 func TestIndex_LevelAndLimit(t *testing.T) {
-	inClusterAt(t, formatlevel.Indexes-1, 1, func(t *testing.T, c *cluster) {
-		if _, err := c.nodes[0].CreateIndex(t.Context(), "default", "ix", "a"); !errors.Is(err, request.ErrLevel) {
+	nodetest.RunAt(t, formatlevel.Indexes-1, 1, func(t *testing.T, c *nodetest.Cluster) {
+		if _, err := c.Nodes[0].CreateIndex(t.Context(), "default", "ix", "a"); !errors.Is(err, request.ErrLevel) {
 			t.Fatalf("at level 7: %v, want ErrLevel", err)
 		}
 
-		c.net.Upgrade()
+		c.Net.Upgrade()
 		for i := range 8 {
-			must.Get(c.nodes[0].CreateIndex(t.Context(), "default", fmt.Sprint(9-i), "a"))(t)
+			must.Get(c.Nodes[0].CreateIndex(t.Context(), "default", fmt.Sprint(9-i), "a"))(t)
 		}
-		if _, err := c.nodes[0].CreateIndex(t.Context(), "default", "ninth", "a"); !errors.Is(err, request.ErrBadValue) {
+		if _, err := c.Nodes[0].CreateIndex(t.Context(), "default", "ninth", "a"); !errors.Is(err, request.ErrBadValue) {
 			t.Errorf("the ninth index: %v, want ErrBadValue", err)
 		}
 	})
@@ -54,11 +55,11 @@ func TestIndex_LevelAndLimit(t *testing.T) {
 
 // An index is ready, and a query succeeds, once R replicas have built it. The status names the others.
 func TestQuery_WaitsForBuild(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		keys := p[0].putNumbered(t, 100)
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
+		keys := putNumbered(t, p[0], 100)
 		p[0].Work.Governor.Pause(background.Rebuilds)
 		p[1].Work.Governor.Pause(background.Rebuilds)
-		c.createIndex(t, "n:number")
+		createIndex(t, c, "n:number")
 
 		index := must.Get(p[0].Index(t.Context(), "b", "ix"))(t)
 		if _, err := queryPages(t, p, wholeIndex, 10); !errors.Is(err, request.ErrNotReady) || index.Ready || len(index.Building) != 2 {
@@ -66,11 +67,11 @@ func TestQuery_WaitsForBuild(t *testing.T) {
 		}
 
 		p[1].Work.Governor.Resume(background.Rebuilds)
-		p[0].expectIndexed(t, 0, keys)
+		expectIndexed(t, p[0], 0, keys)
 		if index := must.Get(p[0].Index(t.Context(), "b", "ix"))(t); !index.Ready || len(index.Building) != 1 {
 			t.Errorf("with two copies: %+v", index)
 		}
-		if why := must.Get(p[2].View(t.Context()))(t).Verdict.Why; !strings.Contains(why, "Index ix of bucket b is being built on "+p[0].host+" (64%)") {
+		if why := must.Get(p[2].View(t.Context()))(t).Verdict.Why; !strings.Contains(why, "Index ix of bucket b is being built on "+p[0].Host+" (64%)") {
 			t.Errorf("the status says %q", why)
 		}
 	})
@@ -78,9 +79,9 @@ func TestQuery_WaitsForBuild(t *testing.T) {
 
 // A running query fails at its next page, without waiting for its timeout.
 func TestQuery_IndexDropped(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		p[0].putNumbered(t, 100)
-		c.createIndex(t, "n:number")
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
+		putNumbered(t, p[0], 100)
+		createIndex(t, c, "n:number")
 
 		var dropped time.Time
 		var last error
@@ -98,21 +99,21 @@ func TestQuery_IndexDropped(t *testing.T) {
 
 // A node that has missed the creation of an index never reports that it does not exist, and indexes its own writes later.
 func TestQuery_NodeMissedDefinition(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.missWrite(p, func() {
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
+		c.MissWrite(p, func() {
 			must.Get(p[1].CreateIndex(t.Context(), "b", "ix", "n"))(t)
 			must.Get(p[0].Put(t.Context(), "b", "k", []byte(`{"n":1}`), request.WriteOptions{W: 1}))(t)
 			if _, err := queryPages(t, p[:1], wholeIndex, 10); !errors.Is(err, request.ErrNotReady) {
 				t.Errorf("on the isolated node: %v, want ErrNotReady", err)
 			}
 		})
-		p[0].expectIndexed(t, 0, []string{"k"})
+		expectIndexed(t, p[0], 0, []string{"k"})
 	})
 }
 
 // Objects with too many entries are listed in their place, on pages of any size, and the status reports them.
 func TestQuery_Overflows(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
 		var keys []string
 		for i, extra := range []int{1100, 0, 1100, 1100, 0} {
 			value := fmt.Appendf(nil, "[%d", i)
@@ -122,7 +123,7 @@ func TestQuery_Overflows(t *testing.T) {
 			keys = append(keys, fmt.Sprintf("%-1000d", 9-i))
 			must.Get(p[0].Put(t.Context(), "b", keys[i], append(value, ']'), request.WriteOptions{W: request.All}))(t)
 		}
-		c.createIndex(t, "*:number")
+		createIndex(t, c, "*:number")
 
 		for _, isReverse := range []bool{false, true} {
 			for _, pageSize := range []int{1, 3} {
@@ -142,50 +143,50 @@ func TestQuery_Overflows(t *testing.T) {
 // Garbage collection removes the entries of expired values. A node whose disk is then rolled back quarantines its
 // partitions, and neither lists the collected keys meanwhile nor keeps their entries.
 func TestQuery_CollectionAndQuarantine(t *testing.T) {
-	d := crashableDisks{}
-	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
-		c.createBucketAndKey(t, ring.PolicySiblings)
-		c.createIndex(t, "n:number")
-		n := c.nodes[0]
-		keys := n.putNumbered(t, 40)
-		older := d.syncedImage(0)
+	d := nodetest.CrashableDisks{}
+	nodetest.RunWithDisks(t, 3, d.NewDisk, func(t *testing.T, c *nodetest.Cluster) {
+		c.CreateBucketAndKey(t, ring.PolicySiblings)
+		createIndex(t, c, "n:number")
+		n := c.Nodes[0]
+		keys := putNumbered(t, n, 40)
+		older := d.SyncedImage(0)
 
 		for i := range 10 {
 			must.Get(n.Delete(t.Context(), "b", keys[i], request.WriteOptions{}))(t)
 			must.Get(n.Put(t.Context(), "b", keys[10+i], []byte(`{"n":-1}`), request.WriteOptions{TTL: time.Second}))(t)
 		}
 		for _, key := range keys[:20] {
-			c.awaitCollected(t, storage.Key{Bucket: "b", Key: key})
+			c.AwaitCollected(t, storage.Key{Bucket: "b", Key: key})
 		}
-		n.checkEntries(t)
+		checkEntries(t, n)
 
-		c.restartOnDisk(t, d, 0, older, nil)
+		c.RestartOnDisk(t, d, 0, older, nil)
 		n.Work.Governor.Pause(background.Transfers)
 		time.Sleep(5 * time.Second)
-		n.expectIndexed(t, 0, keys[20:])
-		if len(n.store.Epochs.Quarantined()) == 0 {
+		expectIndexed(t, n, 0, keys[20:])
+		if len(n.Store.Epochs.Quarantined()) == 0 {
 			t.Fatal("no partition is quarantined")
 		}
 
 		n.Work.Governor.Resume(background.Transfers)
 		time.Sleep(2 * time.Minute)
-		n.expectIndexed(t, request.All, keys[20:])
-		n.checkEntries(t)
+		expectIndexed(t, n, request.All, keys[20:])
+		checkEntries(t, n)
 	})
 }
 
 // Keys that no longer match cost a query no reads of objects.
 func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
-		c.createIndex(t, "n:number")
-		keys := p[0].putNumbered(t, 100)
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, _ storage.Key, p []*nodetest.Node) {
+		createIndex(t, c, "n:number")
+		keys := putNumbered(t, p[0], 100)
 		for _, key := range keys[:90] {
 			must.Get(p[0].Put(t.Context(), "b", key, []byte("{}"), request.WriteOptions{W: request.All}))(t)
 		}
 
-		before := p[0].store.Counters.Reads.Load()
-		p[0].expectIndexed(t, 0, keys[90:])
-		if reads := p[0].store.Counters.Reads.Load() - before; reads != 10 {
+		before := p[0].Store.Counters.Reads.Load()
+		expectIndexed(t, p[0], 0, keys[90:])
+		if reads := p[0].Store.Counters.Reads.Load() - before; reads != 10 {
 			t.Errorf("%d reads for ten keys", reads)
 		}
 	})
@@ -193,15 +194,15 @@ func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
 
 // An entry that has outlived its value is never listed, and queries remove it.
 func TestQuery_StaleEntry(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.createIndex(t, "n")
+	nodetest.RunWithBucket(t, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		createIndex(t, c, "n")
 		n := p[0]
 
 		// An ingestion that is abandoned at its last step leaves its entries behind.
 		o := (*causal.Object)(nil).Put(causal.Write{
 			Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: 1, Policy: causal.LWW, Generation: 1, Value: fmt.Appendf(nil, `{"n":%20000d}`, 1),
 		})
-		_, err := n.store.Merge(t.Context(), []storage.Record{{Key: key, Position: key.Position(), Object: o}}, storage.MergeOptions{
+		_, err := n.Store.Merge(t.Context(), []storage.Record{{Key: key, Position: key.Position(), Object: o}}, storage.MergeOptions{
 			Kind: storage.KindRepair, Check: func(storage.PartitionState) error { return storage.ErrMoved }, IsDropped: func(string, uint64) bool { return false },
 		})
 		if !errors.Is(err, storage.ErrMoved) {
@@ -210,9 +211,9 @@ func TestQuery_StaleEntry(t *testing.T) {
 		must.Get(n.Put(t.Context(), "b", key.Key, []byte(`{"n":2}`), request.WriteOptions{}))(t)
 
 		for range 10 {
-			n.expectIndexed(t, 1, []string{key.Key})
+			expectIndexed(t, n, 1, []string{key.Key})
 			time.Sleep(time.Millisecond)
 		}
-		n.checkEntries(t)
+		checkEntries(t, n)
 	})
 }

@@ -48,25 +48,11 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 
 	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.Params.Timeout)
 	defer cancel()
-	value, err := read.WithRetries(ctx, c.reads, q, c.routeRead)
+	value, err := read.WithRetries(ctx, c.reads, q, c.router.Read)
 
 	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
 	c.logSlow(datapath.OpGet, q.Key, o.Trace, elapsed, value.Answers.Replicas, err)
 	return value, q.ExplainQuorumError(q.QualifyNotFound(value, err))
-}
-
-// coordinateRead runs one attempt of a get on this node.
-func (c *Coordinator) coordinateRead(ctx context.Context, q *read.Request) (value request.Value, err error) {
-	if q.Params.UsesRegister && !q.Options.Conflicts { // a quorum read rejects that option
-		value, err = c.writes.ReadRegisterInterruptibly(ctx, q)
-	} else {
-		value, err = c.reads.Serve(ctx, q)
-	}
-
-	if err == nil && len(value.Siblings) == 0 {
-		err = read.NotFoundError(q.Key, value.Answers)
-	}
-	return value, err
 }
 
 // confirmNoBucket returns the error with which a request was rejected. Clients take request.ErrNoBucket to mean that the
@@ -147,7 +133,7 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 
 	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, w.Params.Timeout)
 	defer cancel()
-	receipt, err := c.writes.Retry(writeCtx, w, c.routeWrite)
+	receipt, err := c.writes.Retry(writeCtx, w, c.router.Write)
 	return c.finishWrite(ctx, writeCtx, w, started, receipt, err)
 }
 
@@ -215,23 +201,6 @@ func (c *Coordinator) StoredOpID(opID, op string, value []byte) []byte {
 	}
 	id := causal.NewOpID(string(state.Secret), opID, op, value)
 	return id[:]
-}
-
-// coordinate runs one attempt of a write on this node: an update in its key's queue, and any other write directly.
-func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (receipt request.Receipt, err error) {
-	done := c.writes.Turns.Extend(w.Key)
-	defer done()
-
-	if w.Op == datapath.OpUpdate {
-		receipt, err = c.writes.RunInterruptibly(ctx, w, c.updates.Submit)
-	} else {
-		receipt, err = c.writes.RunInterruptibly(ctx, w, c.writes.Coordinate)
-	}
-
-	if err == nil {
-		c.writes.Turns.ObserveWrite(w.Key)
-	}
-	return receipt, err
 }
 
 // Scan lists a bucket's keys in byte order, reading R replicas of each key, at a cost proportional to the keys listed.

@@ -9,7 +9,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
-	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/storage"
@@ -114,24 +113,8 @@ func (c *Coordinator) traceSlow(op string, key storage.Key, traceparent string, 
 
 	spanID := trace.Sampled(traceparent)
 	ended := c.clock.Now()
-	tracer.Record("", spanID, requestSpan(op, key, ended.Add(-elapsed), ended, err))
+	tracer.Record("", spanID, datapath.RequestSpan(op, key, ended.Add(-elapsed), ended, err))
 	for i := range results {
 		tracer.Record(spanID, "", fanout.ReplicaSpan(&results[i], ended.Add(-longest)))
 	}
-}
-
-// traceForwarded reports the span of a request that was forwarded to this node.
-func (c *Coordinator) traceForwarded(parent string, header *message.Forward, started time.Time, err error) {
-	if tracer := c.dispatcher.Tracer; tracer.Wants(parent) {
-		tracer.Record(parent, header.Trace, requestSpan(header.Op, storage.Key{Bucket: header.Bucket, Key: string(header.Key)}, started, c.clock.Now(), err))
-	}
-}
-
-// requestSpan returns the span of a request on this node.
-func requestSpan(op string, key storage.Key, started, ended time.Time, err error) trace.Span {
-	s := trace.Span{Name: op, Kind: trace.Server, Start: started, End: ended, Facts: []slog.Attr{datapath.AttrKey(key)}}
-	if err != nil {
-		s.Err = err.Error()
-	}
-	return s
 }

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -21,34 +22,34 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// unitCreates returns unitPuts with If-None-Match: * and operation IDs, as a restore sends them.
+// unitCreates returns UnitPuts with If-None-Match: * and operation IDs, as a restore sends them.
 func unitCreates(value string) []request.Item {
-	puts := unitPuts(value)
+	puts := nodetest.UnitPuts(value)
 	for i := range puts {
-		puts[i].Write = createOnce(value + puts[i].Put)
+		puts[i].Write = nodetest.CreateOnce(value + puts[i].Put)
 	}
 	return puts
 }
 
 // createInUnit creates a key with the value "restored", in a unit that n coordinates.
-func (n *testNode) createInUnit(t *testing.T, key storage.Key) error {
-	op, err := n.writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte("restored"), createOnce("restore"))
+func createInUnit(t *testing.T, n *nodetest.Node, key storage.Key) error {
+	op, err := n.Writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte("restored"), nodetest.CreateOnce("restore"))
 	if err != nil {
 		return err
 	}
-	ctx, cancel := n.lifecycle.WithTimeout(t.Context(), op.Params.Timeout)
+	ctx, cancel := n.Lifecycle.WithTimeout(t.Context(), op.Params.Timeout)
 	defer cancel()
 
 	w := &write.UnitWrite{Operation: op}
-	n.writes.CoordinateUnit(ctx, []*write.UnitWrite{w}, n.writes.Coordinate)
+	n.Writes.CoordinateUnit(ctx, []*write.UnitWrite{w}, n.Writes.Coordinate)
 	return w.Err
 }
 
 // createInUnitAround is createInUnit, but calls between while the unit's calls of the given method are held.
-func (n *testNode) createInUnitAround(t *testing.T, key storage.Key, method rpc.Method, between func()) (err error) {
-	hold := n.machine.Hold(method)
+func createInUnitAround(t *testing.T, n *nodetest.Node, key storage.Key, method rpc.Method, between func()) (err error) {
+	hold := n.Machine.Hold(method)
 	var unit sync.WaitGroup
-	unit.Go(func() { err = n.createInUnit(t, key) })
+	unit.Go(func() { err = createInUnit(t, n, key) })
 	hold.Await()
 	between()
 	hold.Release()
@@ -58,16 +59,16 @@ func (n *testNode) createInUnitAround(t *testing.T, key storage.Key, method rpc.
 
 // inCreateCluster runs f on three connected nodes with an absent key, once for each policy. Each node in p prepares its
 // ballots on the next one.
-func inCreateCluster(t *testing.T, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+func inCreateCluster(t *testing.T, f func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node)) {
 	t.Helper()
 	for _, policy := range []string{ring.PolicyLWW, ring.PolicySiblings} {
 		t.Run(policy, func(t *testing.T) {
-			inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
-				key, p := c.createBucketAndKey(t, policy)
+			nodetest.RunWithUnits(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+				key, p := c.CreateBucketAndKey(t, policy)
 				for _, n := range p {
-					n.putEverywhere(t, storage.Key{Bucket: key.Bucket, Key: "other"}, "v", 0)
+					putEverywhere(t, n, storage.Key{Bucket: key.Bucket, Key: "other"}, "v", 0)
 				}
-				slices.SortFunc(p, func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
+				slices.SortFunc(p, func(a, b *nodetest.Node) int { return cmp.Compare(a.Self, b.Self) })
 				f(t, c, key, p)
 			})
 		})
@@ -75,9 +76,9 @@ func inCreateCluster(t *testing.T, f func(t *testing.T, c *cluster, key storage.
 }
 
 // checkValues checks the values that all replicas together have for a key.
-func (n *testNode) checkValues(t *testing.T, key storage.Key, want ...string) {
+func checkValues(t *testing.T, n *nodetest.Node, key storage.Key, want ...string) {
 	t.Helper()
-	settle()
+	nodetest.Settle()
 	value, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All})
 	if err != nil && !errors.Is(err, request.ErrNotFound) {
 		t.Fatal(err)
@@ -92,13 +93,13 @@ func (n *testNode) checkValues(t *testing.T, key storage.Key, want ...string) {
 	}
 }
 
-func (c *cluster) countMessages(during func()) (count int64) {
-	for _, n := range c.nodes {
+func countMessages(c *nodetest.Cluster, during func()) (count int64) {
+	for _, n := range c.Nodes {
 		count -= n.Counters.Messages.Load()
 	}
 	during()
-	settle()
-	for _, n := range c.nodes {
+	nodetest.Settle()
+	for _, n := range c.Nodes {
 		count += n.Counters.Messages.Load()
 	}
 	return count
@@ -106,13 +107,13 @@ func (c *cluster) countMessages(during func()) (count int64) {
 
 // Each of three coordinators sends one message to prepare and two to replicate, and only the first if the keys exist.
 func TestUnitCreate_SharesMessages(t *testing.T) {
-	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
-		if sent := c.countMessages(func() { c.nodes[0].mustPutAll(t, unitCreates("first")) }); sent != 3*3 {
+	nodetest.RunWithUnits(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		if sent := countMessages(c, func() { mustPutAll(t, c.Nodes[0], unitCreates("first")) }); sent != 3*3 {
 			t.Errorf("creating the keys took %d messages, want 9", sent)
 		}
 
-		sent := c.countMessages(func() {
-			for i, r := range c.nodes[0].runBatchOnce(t, "default", unitCreates("second"), request.BatchOptions{}) {
+		sent := countMessages(c, func() {
+			for i, r := range runBatchOnce(t, c.Nodes[0], "default", unitCreates("second"), request.BatchOptions{}) {
 				if !errors.Is(r.Err, request.ErrPrecondition) || request.OutcomeOf(r.Err) != request.None {
 					t.Errorf("create %d of an existing key returned %v", i, r.Err)
 				}
@@ -121,75 +122,75 @@ func TestUnitCreate_SharesMessages(t *testing.T) {
 		if sent != 3 {
 			t.Errorf("keeping the keys took %d messages, want 3", sent)
 		}
-		c.checkUnitStored(t, "first", nil)
+		checkUnitStored(t, c, "first", nil)
 	})
 }
 
 // Nodes of an older release would reject the message that prepares a unit.
 func TestUnitCreate_BelowFormatLevel(t *testing.T) {
-	inClusterAt(t, formatlevel.PrepareUnits-1, 3, func(t *testing.T, c *cluster) {
+	nodetest.RunAt(t, formatlevel.PrepareUnits-1, 3, func(t *testing.T, c *nodetest.Cluster) {
 		time.Sleep(2 * time.Second)
 
-		if sent := c.countMessages(func() { c.nodes[0].mustPutAll(t, unitCreates("v")) }); sent != 3*unitTestKeys {
-			t.Errorf("%d messages, want three for each of %d keys", sent, unitTestKeys)
+		if sent := countMessages(c, func() { mustPutAll(t, c.Nodes[0], unitCreates("v")) }); sent != 3*nodetest.UnitKeys {
+			t.Errorf("%d messages, want three for each of %d keys", sent, nodetest.UnitKeys)
 		}
 	})
 }
 
 // A create depends on what a majority stores, even if its coordinator has missed the key's last write.
 func TestUnitCreate_StaleCoordinator(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	inCreateCluster(t, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 		// writeWithoutFirst stores a write on all replicas but the first.
 		writeWithoutFirst := func(op, value string) {
-			must.Do(t, p[1].beginAttempt(t, op, key, value, request.WriteOptions{}).storeLocally(t))
-			object := must.Get(p[1].store.Read(t.Context(), key))(t)
-			must.Get(p[2].replica.JoinLocal(t.Context(), key, object, storage.KindJoin))(t)
+			must.Do(t, p[1].BeginAttempt(t, op, key, value, request.WriteOptions{}).StoreLocally(t))
+			object := must.Get(p[1].Store.Read(t.Context(), key))(t)
+			must.Get(p[2].Replica.JoinLocal(t.Context(), key, object, storage.KindJoin))(t)
 		}
 
 		writeWithoutFirst(datapath.OpPut, "missed")
-		if err := p[0].createInUnit(t, key); !errors.Is(err, request.ErrPrecondition) {
+		if err := createInUnit(t, p[0], key); !errors.Is(err, request.ErrPrecondition) {
 			t.Errorf("over a missed value: %v", err)
 		}
-		p[0].checkValues(t, key, "missed")
+		checkValues(t, p[0], key, "missed")
 
 		writeWithoutFirst(datapath.OpDelete, "")
-		if err := p[0].createInUnit(t, key); err != nil {
+		if err := createInUnit(t, p[0], key); err != nil {
 			t.Errorf("over a missed delete: %v", err)
 		}
-		p[0].checkValues(t, key, "restored")
+		checkValues(t, p[0], key, "restored")
 	})
 }
 
 // Keys that were deleted or have expired are created within the unit.
 func TestUnitCreate_DeletedOrExpired(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, c *cluster, deleted storage.Key, p []*testNode) {
+	inCreateCluster(t, func(t *testing.T, c *nodetest.Cluster, deleted storage.Key, p []*nodetest.Node) {
 		expired := storage.Key{Bucket: deleted.Bucket, Key: "expired"}
-		p[0].putEverywhere(t, expired, "old", time.Second)
-		p[0].putEverywhere(t, deleted, "old", 0)
+		putEverywhere(t, p[0], expired, "old", time.Second)
+		putEverywhere(t, p[0], deleted, "old", 0)
 		must.Get(p[0].Delete(t.Context(), deleted.Bucket, deleted.Key, request.WriteOptions{W: request.All}))(t)
 		time.Sleep(time.Second)
 
 		for _, key := range []storage.Key{deleted, expired} {
-			if sent := c.countMessages(func() { must.Do(t, p[0].createInUnit(t, key)) }); sent != 3 {
+			if sent := countMessages(c, func() { must.Do(t, createInUnit(t, p[0], key)) }); sent != 3 {
 				t.Errorf("%s took %d messages, want 3", key.Key, sent)
 			}
-			p[0].checkValues(t, key, "restored")
+			checkValues(t, p[0], key, "restored")
 		}
 	})
 }
 
 // A put that an application sends through any node while the unit is being prepared is kept.
 func TestUnitCreate_PutDuringPrepare(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+	inCreateCluster(t, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
 		for _, n := range p {
-			key.Key = n.host
-			err := p[0].createInUnitAround(t, key, message.MethodPrepareUnit, func() {
-				must.Get(n.coordinateHere(t, key, "application", request.WriteOptions{}))(t)
+			key.Key = n.Host
+			err := createInUnitAround(t, p[0], key, message.MethodPrepareUnit, func() {
+				must.Get(n.CoordinateHere(t, key, "application", request.WriteOptions{}))(t)
 			})
 			if !errors.Is(err, request.ErrPrecondition) {
-				t.Errorf("with a put through %s, the create returned %v", n.host, err)
+				t.Errorf("with a put through %s, the create returned %v", n.Host, err)
 			}
-			p[0].checkValues(t, key, "application")
+			checkValues(t, p[0], key, "application")
 		}
 	})
 }
@@ -197,29 +198,29 @@ func TestUnitCreate_PutDuringPrepare(t *testing.T) {
 // An application's put-if-absent has been prepared on another coordinator, and is proposed when only the unit's
 // coordinator has stored the create. It must not win, because the create has the later timestamp and would replace it.
 func TestUnitCreate_OutranksEarlierBallot(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-		rival := p[1].prepareWrite(t, datapath.OpPut, key, "application", createOnce("application"))
+	inCreateCluster(t, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		rival := p[1].PrepareWrite(t, datapath.OpPut, key, "application", nodetest.CreateOnce("application"))
 		time.Sleep(5 * time.Millisecond)
 
 		var rivalErr error
-		err := p[0].createInUnitAround(t, key, message.MethodJoinUnit, func() { _, rivalErr = rival.commit(t) })
+		err := createInUnitAround(t, p[0], key, message.MethodJoinUnit, func() { _, rivalErr = rival.Commit(t) })
 		if err != nil || rivalErr == nil {
 			t.Errorf("the create returned %v and its rival %v, want only the create to succeed", err, rivalErr)
 		}
-		p[0].checkValues(t, key, "restored")
+		checkValues(t, p[0], key, "restored")
 	})
 }
 
 // An application's put-if-absent is prepared on the other replicas before the create reaches them. The create must not
 // be acknowledged, because the application's write has the later timestamp and may yet replace it.
 func TestUnitCreate_LosesToLaterBallot(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-		err := p[0].createInUnitAround(t, key, message.MethodJoinUnit, func() {
+	inCreateCluster(t, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		err := createInUnitAround(t, p[0], key, message.MethodJoinUnit, func() {
 			time.Sleep(5 * time.Millisecond)
 			rival := ballot.Ballot{Stamp: causal.StampOf(p[1].Now()), Actor: 77, Op: causal.OpID{1}}
-			prepare := &rpc.Request{Document: p[1].agent.ClusterState().Version, Body: message.EncodePrepare(rival, message.ReadRequest{Key: key})}
+			prepare := &rpc.Request{Document: p[1].Agent.ClusterState().Version, Body: message.EncodePrepare(rival, message.ReadRequest{Key: key})}
 			for _, n := range p[1:] {
-				must.Get(n.replica.HandlePrepare(t.Context(), prepare))(t)
+				must.Get(n.Replica.HandlePrepare(t.Context(), prepare))(t)
 			}
 		})
 		if !errors.Is(err, request.ErrWriteConflict) || request.OutcomeOf(err) != request.Unknown {
@@ -230,33 +231,33 @@ func TestUnitCreate_LosesToLaterBallot(t *testing.T) {
 
 // A batch that is sent again creates no key for a second time, so it undoes no later put or delete.
 func TestUnitCreate_Retry(t *testing.T) {
-	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
-		c.nodes[0].mustPutAll(t, unitCreates("restored"))
-		c.nodes[0].mustPut(t, "key-0", "later", request.WriteOptions{})
-		must.Get(c.nodes[0].Delete(t.Context(), "default", "key-1", request.WriteOptions{}))(t)
+	nodetest.RunWithUnits(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		mustPutAll(t, c.Nodes[0], unitCreates("restored"))
+		c.Nodes[0].MustPut(t, "key-0", "later", request.WriteOptions{})
+		must.Get(c.Nodes[0].Delete(t.Context(), "default", "key-1", request.WriteOptions{}))(t)
 
-		for i, r := range c.nodes[1].runBatchOnce(t, "default", unitCreates("restored"), request.BatchOptions{RetryAge: time.Second}) {
+		for i, r := range runBatchOnce(t, c.Nodes[1], "default", unitCreates("restored"), request.BatchOptions{RetryAge: time.Second}) {
 			if r.Err != nil {
 				t.Errorf("the retry of create %d returned %v", i, r.Err)
 			}
 		}
-		c.nodes[0].checkValues(t, storage.Key{Bucket: "default", Key: "key-0"}, "later")
-		c.nodes[0].checkValues(t, storage.Key{Bucket: "default", Key: "key-1"})
-		c.nodes[0].checkValues(t, storage.Key{Bucket: "default", Key: "key-2"}, "restored")
+		checkValues(t, c.Nodes[0], storage.Key{Bucket: "default", Key: "key-0"}, "later")
+		checkValues(t, c.Nodes[0], storage.Key{Bucket: "default", Key: "key-1"})
+		checkValues(t, c.Nodes[0], storage.Key{Bucket: "default", Key: "key-2"}, "restored")
 	})
 }
 
 // A node fails as the coordinator of some keys, and as the replica that prepares others.
 func TestUnitCreate_NodeFails(t *testing.T) {
-	for name, inject := range map[string]func(c *cluster, n *testNode){
-		"killed": func(c *cluster, n *testNode) { c.net.Kill(n.host) },
-		"silent": func(c *cluster, n *testNode) { c.disconnect(n, c.nodes[:4]...) },
+	for name, inject := range map[string]func(c *nodetest.Cluster, n *nodetest.Node){
+		"killed": func(c *nodetest.Cluster, n *nodetest.Node) { c.Net.Kill(n.Host) },
+		"silent": func(c *nodetest.Cluster, n *nodetest.Node) { c.Disconnect(n, c.Nodes[:4]...) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inUnitCluster(t, 5, func(t *testing.T, c *cluster) {
-				inject(c, c.nodes[4])
-				c.nodes[0].mustPutAll(t, unitCreates("v"))
-				c.checkUnitStored(t, "v", c.nodes[4])
+			nodetest.RunWithUnits(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+				inject(c, c.Nodes[4])
+				mustPutAll(t, c.Nodes[0], unitCreates("v"))
+				checkUnitStored(t, c, "v", c.Nodes[4])
 			})
 		})
 	}
@@ -264,30 +265,30 @@ func TestUnitCreate_NodeFails(t *testing.T) {
 
 // A coordinator on the minority side of a network partition stores nothing that could replace the other side's value.
 func TestUnitCreate_Minority(t *testing.T) {
-	inCreateCluster(t, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.disconnect(p[0], p[1:]...)
-		must.Get(p[1].coordinateHere(t, key, "application", createOnce("application")))(t)
+	inCreateCluster(t, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		c.Disconnect(p[0], p[1:]...)
+		must.Get(p[1].CoordinateHere(t, key, "application", nodetest.CreateOnce("application")))(t)
 
-		if err := p[0].createInUnit(t, key); request.OutcomeOf(err) != request.None {
+		if err := createInUnit(t, p[0], key); request.OutcomeOf(err) != request.None {
 			t.Errorf("the create returned %v, want the outcome none", err)
 		}
-		c.reconnect(p[0], p[1:]...)
+		c.Reconnect(p[0], p[1:]...)
 		time.Sleep(5 * time.Second)
-		p[0].checkValues(t, key, "application")
+		checkValues(t, p[0], key, "application")
 	})
 }
 
 // Replicas that have lost the partition promise nothing, because the new ones may have a value.
 func TestUnitCreate_ReplicasHaveNewerLayout(t *testing.T) {
-	inUnitCluster(t, 5, func(t *testing.T, c *cluster) {
-		name, p, others := c.nthKey(0)
-		c.setReplicasAt(t, name, []*testNode{p[0], others[0], others[1]}, p[1], p[2], others[0], others[1])
-		storeVersion(t, name, "application", 77, others...)
+	nodetest.RunWithUnits(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		name, p, others := c.NthKey(0)
+		c.SetReplicasAt(t, name, []*nodetest.Node{p[0], others[0], others[1]}, p[1], p[2], others[0], others[1])
+		nodetest.StoreVersion(t, name, "application", 77, others...)
 
 		key := storage.Key{Bucket: "default", Key: name}
-		if err := p[0].createInUnit(t, key); !errors.Is(err, request.ErrPrecondition) {
+		if err := createInUnit(t, p[0], key); !errors.Is(err, request.ErrPrecondition) {
 			t.Errorf("the create returned %v", err)
 		}
-		p[0].checkValues(t, key, "application")
+		checkValues(t, p[0], key, "application")
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -12,14 +11,10 @@ import (
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/background"
-	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/datapath"
-	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
-	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
@@ -155,12 +150,7 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 	var running sync.WaitGroup
 	for _, node := range slices.Sorted(maps.Keys(groups)) { // sorted, so that simulations replay
 		c.unitWorkers.GoIn(&running, func() {
-			if node == c.self {
-				c.writes.CoordinateUnit(writeCtx, groups[node], c.routeWrite)
-			} else {
-				c.forwardUnit(writeCtx, node, groups[node])
-			}
-
+			c.router.Unit(writeCtx, node, groups[node])
 			for _, w := range groups[node] {
 				w.Receipt, w.Err = c.finishWrite(ctx, writeCtx, w.Operation, started, w.Receipt, w.Err)
 				c.Operator.SampleKey(background.Write, bucket, w.Key.Key)
@@ -170,114 +160,4 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 	}
 	running.Wait()
 	return writes
-}
-
-// forwardUnit forwards writes to their coordinator in one message, and returns when each has its result. Every write has
-// its own forwardRound, but gets a goroutine to run it only if it does not succeed within the replica timeout.
-func (c *Coordinator) forwardUnit(ctx context.Context, to ring.NodeID, writes []*write.UnitWrite) {
-	var shared fanout.SharedCall
-	rounds := make([]*forwardRound, len(writes))
-	hasHungUp := request.HungUp(ctx)
-	for i, w := range writes {
-		coordinators := c.locator.WriteCoordinators(&w.Placement, w.Params.Strict)
-		f := c.newWriteForward(ctx, w.Operation, coordinators, candidate{})
-		rounds[i] = f
-		if len(coordinators) > 0 && coordinators[0] == to && !hasHungUp {
-			f.shared = &shared
-			f.SendRequests()
-			f.shared = nil
-		}
-	}
-
-	wait, stopWaiting := c.lifecycle.WithTimeout(ctx, writes[0].Params.ReplicaTimeout(0))
-	defer stopWaiting()
-	sent := shared.Send(c.dispatcher, to, message.MethodForwardUnit, &writes[0].Route, stopWaiting)
-	defer sent.GiveUp(context.Canceled)
-	<-wait.Done()
-
-	var detached sync.WaitGroup
-	for i, f := range rounds {
-		if reply, ok := f.part.Reply(); ok && reply.Err == nil {
-			f.ProcessReply(reply)
-		} else if f.part != (fanout.Part{}) {
-			f.Adopt(f.Calls[0], f.part)
-		}
-		if f.reply != nil && f.reply.Err == nil {
-			writes[i].Receipt = f.reply.Receipt
-			continue
-		}
-
-		finish := func(context.Context, *write.Operation) (request.Receipt, error) {
-			reply := f.run()
-			return reply.Receipt, reply.Err
-		}
-		detached.Go(func() { c.writes.Resume(ctx, writes[i], finish, c.routeWrite) })
-	}
-	detached.Wait()
-}
-
-// serveForwardUnit is serveForward for a unit. It returns an error only if it has stored nothing.
-func (c *Coordinator) serveForwardUnit(ctx context.Context, req *rpc.Request) (response []byte, err error) {
-	bodies, err := message.SplitLengthPrefixed(req.Body)
-	if err != nil {
-		return nil, message.Rejection{Err: err}
-	}
-	if len(bodies) == 0 {
-		return nil, nil
-	}
-	headers := make([]message.Forward, len(bodies))
-	for i := range headers {
-		bodies[i], err = headers[i].Decode(bodies[i])
-		if err != nil || headers[i].Op != datapath.OpPut || headers[i].Write == nil {
-			return nil, message.Rejection{Err: fmt.Errorf("%w: request %d of a unit is not a put", message.ErrMalformed, i)}
-		}
-	}
-
-	writes := make([]write.UnitWrite, len(headers))
-	rejection := c.runForwardedUnit(ctx, req, headers, bodies, writes)
-	for i := range writes {
-		w := &writes[i]
-		reply := message.Reply{Receipt: w.Receipt, Err: cmp.Or(rejection, w.Err)}
-		if w.Err != nil && w.Operation != nil { // see runForwardedWrite
-			reply.Attached, reply.Created = w.Outcome.AttachedVersion()
-		}
-
-		encoded, err := reply.Encode(message.Binary)
-		if err != nil {
-			encoded = nil // the sender repeats the write alone
-		}
-		response = codec.Append(response, encoded)
-	}
-	return response, nil
-}
-
-// runForwardedUnit admits forwarded puts, and stores their results in writes. An error rejects all of them.
-func (c *Coordinator) runForwardedUnit(ctx context.Context, req *rpc.Request, headers []message.Forward, values [][]byte, writes []write.UnitWrite) error {
-	if err := cmp.Or(c.peers.PullNewerState(ctx, req), c.checkConnection(req)); err != nil {
-		return err
-	}
-	defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
-
-	timeout := headers[0].Timeout
-	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, headers[0].Bucket, &timeout)
-	if err != nil {
-		return err
-	}
-	defer slot.Release()
-	ctx, cancel := c.lifecycle.WithTimeout(ctx, timeout)
-	defer cancel()
-
-	var valid []*write.UnitWrite
-	for i := range writes {
-		w := &writes[i]
-		headers[i].Timeout = timeout
-		w.Operation, w.Err = c.writes.BeginForwarded(ctx, slot, &headers[i], values[i])
-		if w.Err == nil {
-			valid = append(valid, w)
-		}
-	}
-	if len(valid) > 0 {
-		c.writes.CoordinateUnit(ctx, valid, c.coordinate)
-	}
-	return nil
 }

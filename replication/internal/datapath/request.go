@@ -2,10 +2,12 @@ package datapath
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -64,4 +66,13 @@ func BoolToInt(b bool) int {
 		return 1
 	}
 	return 0
+}
+
+// RequestSpan returns the span of a request on this node.
+func RequestSpan(op string, key storage.Key, started, ended time.Time, err error) trace.Span {
+	s := trace.Span{Name: op, Kind: trace.Server, Start: started, End: ended, Facts: []slog.Attr{AttrKey(key)}}
+	if err != nil {
+		s.Err = err.Error()
+	}
+	return s
 }

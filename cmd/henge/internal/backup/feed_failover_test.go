@@ -18,7 +18,7 @@ import (
 var errUnreadable = errors.New("n1 did not respond in time")
 
 // impairedKeys behaves like a node that cannot read the key "stuck": its feeds wait there, and its scans fail.
-// TestLinearizable_BackupBehindBlackHole in package replication has a real one.
+// TestLinearizable_BackupBehindBlackHole in package scan has a real one.
 type impairedKeys struct{ Keys }
 
 func (impairedKeys) Scan(context.Context, request.ScanOptions) iter.Seq2[request.Entry, error] {

@@ -1,0 +1,220 @@
+package replication_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/nodetest"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// A feed with UntilNow is the source of incremental backups, which restore the last event of each key. It must not
+// deliver what an isolated node alone has of a key, because that lacks acknowledged writes.
+func TestFeed_UntilNowWaitsForMajority(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicySiblings)
+		var consumer nodetest.KeyFollower
+		consumer.Follow(t, p[0])
+
+		c.IsolateAndMarkDown(p[0], p[1:]...)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("majority"), request.WriteOptions{}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("minority"), request.WriteOptions{W: 1}))(t)
+
+		feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Since: consumer.Cursor, Values: true, Renewals: true, UntilNow: true}))(t)
+		defer feed.Close()
+		if events, err := feed.Next(t.Context(), 5*time.Second); !errors.Is(err, request.ErrQuorum) {
+			t.Fatalf("during the partition: %d events and error %v, want a quorum error", len(events), err)
+		}
+
+		c.Reconnect(p[0], p[1:]...)
+		events := must.Get(feed.Next(t.Context(), time.Minute))(t)
+		if len(events) == 0 || len(events[0].Value.Siblings) != 2 {
+			t.Errorf("after the partition: events %+v, want both siblings in the first", events)
+		}
+	})
+}
+
+// A consumer on the side of an isolated node sees a write that is then lost with that node. The key's remaining value
+// is older, so only a reset makes the consumer accept it.
+func TestFeed_ResetsAfterUnreplicatedWriteIsLost(t *testing.T) {
+	for name, tc := range map[string]struct {
+		reader    int // the index of the node whose feed delivers the write
+		resumes   bool
+		wantReset bool
+	}{
+		"resumed after the removal":  {reader: 0, resumes: true, wantReset: true},
+		"resumed before the removal": {reader: 0, wantReset: true},
+		"on the side of a majority":  {reader: 1, resumes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+				key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+				var consumer nodetest.KeyFollower
+				consumer.Follow(t, p[1])
+
+				// Each side writes the key, the isolated node last.
+				c.IsolateAndMarkDown(p[0], p[1:]...)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("kept"), request.WriteOptions{}))(t)
+				time.Sleep(time.Second)
+				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("lost"), request.WriteOptions{W: 1}))(t)
+				consumer.Follow(t, p[tc.reader])
+
+				options := request.ChangeOptions{Since: consumer.Cursor, Values: true, Renewals: true}
+				feed := must.Get(p[1].Watch(key.Bucket, options))(t)
+				defer feed.Close()
+
+				expelNode(t, c, p[0], p[1])
+				if tc.resumes {
+					feed = must.Get(p[1].Watch(key.Bucket, options))(t)
+					defer feed.Close()
+				}
+
+				events := must.Get(feed.Next(t.Context(), 8*time.Second))(t)
+				if isReset := len(events) > 0 && events[0].Reset; isReset != tc.wantReset {
+					t.Errorf("events %+v, want a reset: %v", events, tc.wantReset)
+				}
+			})
+		})
+	}
+}
+
+// expelNode removes a node without its data, and waits until the operator's node no longer lists it.
+func expelNode(t *testing.T, c *nodetest.Cluster, lost, operator *nodetest.Node) {
+	t.Helper()
+	lost.Stop()
+	must.Get(operator.Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
+		return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: lost.Self, Going: ring.Expelled})
+	}))(t)
+
+	for began := time.Now(); operator.Agent.ClusterState().IsMember(lost.Self); time.Sleep(time.Second) {
+		if time.Since(began) > 10*time.Minute {
+			t.Fatal("the node is still a member")
+		}
+	}
+}
+
+// A late attempt finds that a later item of its batch has missed its value, and hides that with a pin. The feed sends the
+// key again, although it has no new version.
+func TestFeed_PinHidesSibling(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicySiblings)
+		absent := p[0].MustMiss(t, key.Bucket, key.Key)
+		for _, value := range []string{"hidden", "kept"} {
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{Context: absent, W: request.All}))(t)
+		}
+
+		feed := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{}))(t)
+		defer feed.Close()
+		expectSiblings := func(want int) {
+			t.Helper()
+			if events := must.Get(feed.Next(t.Context(), 3*time.Second))(t); len(events) == 0 || len(events[0].Value.Siblings) != want {
+				t.Fatalf("got the events %+v, want one with %d siblings", events, want)
+			}
+		}
+		expectSiblings(2)
+
+		stored := must.Get(p[0].Store.Read(t.Context(), key))(t)
+		must.Get(p[2].Replica.JoinLocal(t.Context(), key, stored.HideAsReplaced(stored.Siblings[0].Op, stored.MaxStamp()), storage.KindJoin))(t)
+		expectSiblings(1)
+	})
+}
+
+// Reads with r=1 may miss a write, but the initial scan of a change feed, which backups use, must not.
+func TestFeed_InitialScanReadsQuorum(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		must.Get(c.Nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, R: 1, Changes: ring.LogChanges}))(t)
+		time.Sleep(time.Second)
+		must.Get(c.Nodes[0].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{W: request.All}))(t)
+		must.Get(c.Nodes[1].Store.Write(t.Context(), storage.Key{Bucket: "b", Key: "k"}, storage.KindRepair, func(tx *storage.Tx) error {
+			tx.Purge(nil) // this node has missed the put
+			return nil
+		}))(t)
+		for change, err := range c.Nodes[1].Changes(t.Context(), "b", request.ChangeOptions{Since: request.SinceStart}) {
+			must.Do(t, err)
+			if change.Current {
+				t.Error("the key is missing")
+			}
+			break
+		}
+	})
+}
+
+// A former replica still has a key's change log record, but not the key. While it cannot reach the new replicas, it must
+// not conclude that the key was deleted, because that event would be later than the value's, and hide it for good.
+func TestFeed_IsolatedFormerReplica(t *testing.T) {
+	nodetest.RunWithLatency(t, 4, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		former := p[1]
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.Changes = ring.LogChanges
+			return b, nil
+		}))(t)
+		time.Sleep(time.Second)
+
+		feed := must.Get(former.Watch(key.Bucket, request.ChangeOptions{}))(t)
+		must.Get(feed.Next(t.Context(), time.Second))(t)
+		cursor := feed.Cursor()
+		feed.Close()
+		time.Sleep(time.Minute) // until the node has discarded what it shares between consumers
+
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+		partition := key.Position().Partition(former.Agent.ClusterState().Partitions)
+		c.MoveReplica(t, p[0], partition, former, p[3])
+		c.Disconnect(former, p[0], p[2], p[3])
+		time.AfterFunc(20*time.Second, func() { c.Reconnect(former, p[0], p[2], p[3]) })
+
+		for change, err := range former.Changes(t.Context(), key.Bucket, request.ChangeOptions{Since: cursor}) {
+			must.Do(t, err)
+			if change.Key != key.Key || change.Deleted {
+				t.Errorf("the first event has the key %q and deleted=%v, want the put", change.Key, change.Deleted)
+			}
+			break
+		}
+		time.Sleep(20 * time.Second)
+	})
+}
+
+// A consumer on the side of a fallback sees only the sibling that was written there. Once the hint has been handed off,
+// it must receive the key again, with both siblings.
+func TestFeed_SiblingsMergedAfterPartition(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateBucketAndKey(t, ring.PolicySiblings)
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.Changes = ring.LogChanges
+			return b, nil
+		}))(t)
+		time.Sleep(time.Second)
+
+		feed := must.Get(p[4].Watch(key.Bucket, request.ChangeOptions{}))(t)
+		defer feed.Close()
+		siblings := 0
+		follow := func(d time.Duration) {
+			for began := time.Now(); time.Since(began) < d; {
+				for _, event := range must.Get(feed.Next(t.Context(), time.Second))(t) {
+					siblings = len(event.Value.Siblings)
+				}
+			}
+		}
+
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("a"), request.WriteOptions{W: request.All}))(t)
+		follow(3 * time.Second)
+
+		for _, fallback := range p[3:] {
+			c.Disconnect(fallback, p[:3]...)
+		}
+		follow(10 * time.Second)
+		must.Get(p[4].Put(t.Context(), key.Bucket, key.Key, []byte("b"), request.WriteOptions{}))(t)
+		follow(10 * time.Second)
+
+		for _, fallback := range p[3:] {
+			c.Reconnect(fallback, p[:3]...)
+		}
+		follow(time.Minute)
+		if siblings != 2 {
+			t.Errorf("the last event has %d siblings, want 2", siblings)
+		}
+	})
+}

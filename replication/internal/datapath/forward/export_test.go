@@ -1,0 +1,51 @@
+package forward
+
+import (
+	"context"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// The tests on whole nodes are in package forward_test, because their harness imports this package.
+
+type (
+	Candidate = candidate
+	Round     = round
+)
+
+const KeepAliveDelay = keepAliveDelay
+
+var (
+	NewCandidate    = newCandidate
+	IsUnsupportedOp = isUnsupportedOp
+)
+
+func (r *Router) NewRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, detour Candidate, header message.Forward, local func(context.Context) message.Reply) *Round {
+	return r.newRound(ctx, route, coordinators, detour, header, local)
+}
+
+func (r *Router) NewWriteRound(ctx context.Context, w *write.Operation, coordinators []ring.NodeID, detour Candidate) *Round {
+	return r.newWriteRound(ctx, w, coordinators, detour)
+}
+
+func (r *Router) Admit(ctx context.Context, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
+	return r.admit(ctx, bucket, timeout)
+}
+
+func (r *Router) RenewLocally(ctx context.Context, w *write.Operation, cause error) (request.Receipt, error) {
+	return r.renewLocally(ctx, w, cause)
+}
+
+func (f *round) Run() message.Reply                              { return f.run() }
+func (f *round) SetWrite(w *write.Operation)                     { f.write = w }
+func (f *round) MarkSent(call *fanout.Call)                      { f.markSent(call) }
+func (f *round) EncodeForward(call *fanout.Call) ([]byte, error) { return f.encodeForward(call) }
+func (f *round) Header() message.Forward                         { return f.header }
+func (f *round) Reply() *message.Reply                           { return f.reply }
