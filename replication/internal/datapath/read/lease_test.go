@@ -1,4 +1,4 @@
-package replication_test
+package read_test
 
 import (
 	"context"
