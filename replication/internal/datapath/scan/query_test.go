@@ -1,4 +1,4 @@
-package replication_test
+package scan_test
 
 import (
 	"encoding/json"
