@@ -1,4 +1,4 @@
-package replication_test
+package changefeed_test
 
 import (
 	"errors"
