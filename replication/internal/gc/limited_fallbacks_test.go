@@ -1,4 +1,4 @@
-package replication_test
+package gc_test
 
 import (
 	"errors"
