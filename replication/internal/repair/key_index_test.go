@@ -1,4 +1,4 @@
-package replication_test
+package repair_test
 
 import (
 	"log/slog"
