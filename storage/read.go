@@ -201,24 +201,36 @@ func (s *Store) getWithBudget(ctx context.Context, section keySection, pos ring.
 
 // reserveAndGet returns a copy of k's encoded object, given its Pebble key. If the object is large, it first reserves
 // memory from the budget, and does so again if the object has grown meanwhile. The partition's Merkle tree may be nil.
-func (s *Store) reserveAndGet(ctx context.Context, tree *merkleTree, k Key, key []byte, budget MemoryBudget) (raw []byte, err error) {
-	size := s.metaCache.objectSize(tree, k)
-	switch {
-	case size == 0:
-		raw, size, err = s.db.getUnsized(ctx, key)
-		if size > 0 {
-			s.metaCache.putSizeHint(tree, k, size)
-		}
-	case size < largeObjectBytes:
-		raw, size, err = s.db.getUpTo(key, largeObjectBytes)
-	}
+func (s *Store) reserveAndGet(ctx context.Context, tree *merkleTree, k Key, key []byte, budget MemoryBudget) ([]byte, error) {
+	get := func(_ *database, key []byte) (boundedRead, error) { return s.getIfSmall(ctx, tree, k, key) }
+	r, err := lookUp(ctx, s.engine, get, key)
 
-	// While size is positive, the object has not been read, because it needs more memory than was reserved.
-	for size > 0 && err == nil {
-		err = budget.Await(ctx, size)
+	for r.oversize > 0 && err == nil {
+		err = budget.Await(ctx, r.oversize)
 		if err == nil {
-			raw, size, err = s.db.getLarge(ctx, key, size)
+			r.raw, r.oversize, err = s.db.getLarge(ctx, key, r.oversize)
 		}
 	}
-	return raw, err
+	return r.raw, err
+}
+
+// boundedRead has an encoded object, or only its size if that needs more memory than was reserved.
+type boundedRead struct {
+	raw      []byte
+	oversize int64
+}
+
+// getIfSmall reads k's object unless that needs a reservation.
+func (s *Store) getIfSmall(ctx context.Context, tree *merkleTree, k Key, key []byte) (r boundedRead, err error) {
+	r.oversize = s.metaCache.objectSize(tree, k)
+	switch {
+	case r.oversize == 0:
+		r.raw, r.oversize, err = s.db.getUnsized(ctx, key)
+		if r.oversize > 0 {
+			s.metaCache.putSizeHint(tree, k, r.oversize)
+		}
+	case r.oversize < largeObjectBytes:
+		r.raw, r.oversize, err = s.db.getUpTo(key, largeObjectBytes)
+	}
+	return r, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 // withStalledReads runs f on a store that has testKey(1) in an sstable, and whose reads of sstables block until f returns.
@@ -48,6 +49,27 @@ func TestReadInterrupt_Read(t *testing.T) {
 		}
 		if _, oldest := s.CurrentDiskReads(time.Second); oldest != time.Second {
 			t.Errorf("the oldest read has taken %v, want 1s", oldest)
+		}
+	})
+}
+
+// unlimitedBudget grants every reservation.
+type unlimitedBudget struct{}
+
+func (unlimitedBudget) Await(context.Context, int64) error { return nil }
+
+// A lookup under a memory budget, and a page of objects, end with the signal too.
+func TestReadInterrupt_BudgetAndPage(t *testing.T) {
+	withStalledReads(t, func(t *testing.T, s *Store) {
+		signal, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		ctx := WithReadInterrupt(t.Context(), signal)
+
+		if _, err := s.Read(WithMemoryBudget(ctx, unlimitedBudget{}), testKey(1)); !errors.Is(err, ErrStalled) {
+			t.Errorf("read: got %v, want %v", err, ErrStalled)
+		}
+		if _, _, err := s.ObjectPage(ctx, 0, ^ring.Position(0), Key{}, 1, pageBytes); !errors.Is(err, ErrStalled) {
+			t.Errorf("page: got %v, want %v", err, ErrStalled)
 		}
 	})
 }

@@ -49,7 +49,7 @@ type objectReader struct {
 // get returns a copy of the stored value, or nil if there is none.
 func (r *objectReader) get(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
 	var stack [128]byte
-	raw, err := r.engine.lookUp(ctx, (*database).get, appendKey(stack[:0], section, pos, k))
+	raw, err := lookUp(ctx, r.engine, (*database).get, appendKey(stack[:0], section, pos, k))
 	return r.finishRead(pos, k, raw, err)
 }
 
@@ -57,7 +57,7 @@ func (r *objectReader) get(ctx context.Context, section keySection, pos ring.Pos
 // find in the metadata cache.
 func (r *objectReader) getLikelyAbsent(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
 	var stack [128]byte
-	raw, err := r.engine.lookUp(ctx, (*database).getLikelyAbsent, appendKey(stack[:0], section, pos, k))
+	raw, err := lookUp(ctx, r.engine, (*database).getLikelyAbsent, appendKey(stack[:0], section, pos, k))
 	return r.finishRead(pos, k, raw, err)
 }
 
@@ -135,8 +135,14 @@ func (r *objectReader) scanRaw(ctx context.Context, section keySection, lower []
 	}
 }
 
+// rawPage is the result of readPage.
+type rawPage struct {
+	records []rawRecord
+	next    []byte
+}
+
 // readPage reads one page of records from [lower, upper). It also returns the first key of the following page, or nil.
-func (r *objectReader) readPage(ctx context.Context, section keySection, lower, upper []byte, limits pageLimits) (page []rawRecord, next []byte, err error) {
+func (r *objectReader) readPage(ctx context.Context, section keySection, lower, upper []byte, limits pageLimits) (_ []rawRecord, next []byte, _ error) {
 	if err := r.engine.enter(); err != nil {
 		return nil, nil, err
 	}
@@ -145,25 +151,29 @@ func (r *objectReader) readPage(ctx context.Context, section keySection, lower, 
 	r.engine.counters.Pages.Add(1)
 	// Load the epochs before opening the iterator, so that no record is tagged with a later epoch than it was read in.
 	raised := r.partitions.raisedEpochs()
-	size := 0
-	err = r.db.iterate(ctx, lower, upper, func(key, value []byte) error {
-		pos, k, err := parseKey(key, section)
-		if err != nil {
-			return err
-		}
-		if limits.isFull(len(page), size, len(value)) {
-			next = bytes.Clone(key)
-			return errStopIteration
-		}
-		size += len(value)
-		page = append(page, rawRecord{key: k, pos: pos, value: cloneValue(value), epoch: raised.forPosition(pos)})
-		return nil
-	})
-
-	if errors.Is(err, ErrCorrupt) {
-		r.retireUnreadActors(r.affectedActorSeq(err), lower, upper, page)
+	read := func(db *database, lower []byte) (page rawPage, err error) {
+		size := 0
+		err = db.iterate(ctx, lower, upper, func(key, value []byte) error {
+			pos, k, err := parseKey(key, section)
+			if err != nil {
+				return err
+			}
+			if limits.isFull(len(page.records), size, len(value)) {
+				page.next = bytes.Clone(key)
+				return errStopIteration
+			}
+			size += len(value)
+			page.records = append(page.records, rawRecord{key: k, pos: pos, value: cloneValue(value), epoch: raised.forPosition(pos)})
+			return nil
+		})
+		return page, err
 	}
-	return page, next, err
+
+	page, err := lookUp(ctx, r.engine, read, lower)
+	if errors.Is(err, ErrCorrupt) {
+		r.retireUnreadActors(r.affectedActorSeq(err), lower, upper, page.records)
+	}
+	return page.records, page.next, err
 }
 
 // retireUnreadActors runs after a scan of [lower, upper) has hit corruption. The corrupt block could hold versions of
