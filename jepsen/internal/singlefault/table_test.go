@@ -114,12 +114,11 @@ type result struct {
 
 type verdict string
 
-// The verdicts between the first and the last are the promise's qualifications.
+// The second and third verdicts are the promise's qualification.
 const (
 	kept           verdict = "kept"
 	unknownOutcome verdict = "unknown outcome"
 	waitedForTTL   verdict = "waited for a lock's TTL"
-	waitedForDisk  verdict = "waited for its own disk"
 	broken         verdict = "broken"
 )
 
@@ -139,17 +138,8 @@ func (r result) verdict() verdict {
 		return waitedForTTL
 	case errors.Is(r.err, henge.ErrWriteConflict) && mayBeUnknown && r.latency <= limit && mayRace:
 		return unknownOutcome
-	case r.err == nil && r.isListingOnStalledDisk() && r.began+r.latency <= r.faultLength+limit:
-		return waitedForDisk
 	}
 	return broken
-}
-
-// isListingOnStalledDisk reports whether the call lists a linearizable bucket through the node whose reads stall, and was
-// in flight before that node could notice.
-func (r result) isListingOnStalledDisk() bool {
-	isExposed := r.fault.affectsReads && r.cell.route.name == "faulty node" && r.began < time.Second
-	return isExposed && r.cell.call.isListing && strings.HasPrefix(r.cell.bucket, "linearizable")
 }
 
 // isNearTransition reports whether the call was in flight as the fault began or ended, or began within d after that.

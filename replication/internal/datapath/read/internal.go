@@ -66,6 +66,7 @@ func (rp *Path) readStrict(ctx context.Context, q *Request) (*readResult, error)
 	defer cancel()
 	return WithRetries(ctx, rp, q, func(ctx context.Context, q *Request) (*readResult, error) {
 		q.Placement.SecondSetOnly = false // a strict read does not count the copy of such a node
+		q.bypassDisk = rp.shouldBypassDisk(q)
 		return rp.coordinateRead(ctx, q)
 	})
 }
