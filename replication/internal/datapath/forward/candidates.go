@@ -2,7 +2,10 @@ package forward
 
 import (
 	"slices"
+	"time"
 
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -15,31 +18,126 @@ func newCandidate(node, relayTo ring.NodeID) candidate {
 	return candidate{Node: node, RelayTo: relayTo, Role: request.Primary, In: quorum.InServing}
 }
 
-// candidateList owns the order in which a forwarded request tries its candidates. It performs no I/O. The untried ones are
-// the spares of the round's plan, which takes them from the front.
+// candidateList owns the order in which a forwarded request tries its candidates. It performs no I/O. Once a round has
+// begun, the untried ones are the spares of its plan, which takes them from the front.
 type candidateList struct {
+	coordinators []ring.NodeID // best first
+	detour       candidate     // a further route to a coordinator, or zero
+
 	plan            *quorum.Round
 	hasRequeuedLate bool
 }
 
-// newCandidateList fills the plan with the coordinators, in their order. detour is the result of findDetour. It follows the
-// first coordinator if it is a second route to that node, and otherwise leads to a preferred one, and so comes first.
-func newCandidateList(plan *quorum.Round, coordinators []ring.NodeID, detour candidate) candidateList {
-	l := candidateList{plan: plan}
+// writeRoutes is all that the order of a write's candidates depends on, apart from the order of its coordinators.
+type writeRoutes struct {
+	self      ring.NodeID
+	placement *placement.List
+	peer      func(ring.NodeID) peerState
+
+	mayHaveCopy         bool // an earlier attempt has had no result
+	waitsForCoordinator bool // see write.Plan
+	hasRelays           bool // the cluster's format level has them
+	triesRelay          bool // see failoverSchedule
+}
+
+// peerState is what this node knows about another.
+type peerState struct {
+	isUp                  bool
+	isInGossip            bool // and is not leaving
+	isStopped             bool // it has refused a connection
+	isBrieflyUnresponsive bool
+	jitter                time.Duration // the mean deviation of the round trip
+}
+
+// newCandidateList orders the candidates of a write. It may modify coordinators.
+func newCandidateList(coordinators []ring.NodeID, routes writeRoutes) candidateList {
+	if len(coordinators) > 1 && routes.shouldAvoid(coordinators[0]) {
+		coordinators = append(coordinators[1:], coordinators[0])
+	}
+	if len(coordinators) == 0 || !routes.hasRelays {
+		return candidateList{coordinators: coordinators}
+	}
+	return candidateList{coordinators: coordinators, detour: routes.findDetour(coordinators[0])}
+}
+
+// maxJitter is the mean deviation of the round trip from which a link probably loses packets. A single pause of a node
+// causes half as much.
+const maxJitter = health.MinTimeout / 2
+
+// shouldAvoid reports whether a write should try a coordinator last, because an earlier attempt has had no result and the
+// link to that node is much less steady than those to a majority. Such a node passes enough probes to stay up, and would
+// delay every retry alike. First attempts keep the order on which all nodes agree.
+func (r writeRoutes) shouldAvoid(coordinator ring.NodeID) bool {
+	if !r.mayHaveCopy {
+		return false
+	}
+
+	jitter := r.peer(coordinator).jitter
+	steady := 0
+	for _, id := range r.placement.Replicas {
+		if other := r.peer(id); 4*other.jitter < jitter && other.isUp {
+			steady++
+		}
+	}
+	return jitter >= maxJitter && 2*steady > len(r.placement.Replicas)
+}
+
+// findDetour returns a further route to the coordinator of a write, or the zero value if none is of use. A write needs one
+// if this node cannot reach the key's coordinator. A conditional write also tries a second route before it fails over.
+func (r writeRoutes) findDetour(first ring.NodeID) candidate {
+	// Prefer a coordinator that only this node considers down.
+	p := r.placement
+	to := first
+	for _, id := range p.Down {
+		if p.CompareCoordinators(id, to) < 0 && r.mayBeAlive(id) && !r.shouldAvoid(id) {
+			to = id
+		}
+	}
+	isSecondRoute := to == first
+	if to == r.self || isSecondRoute && !r.triesRelay {
+		return candidate{}
+	}
+
+	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != r.self && id != to })
+	switch {
+	case via >= 0:
+		return newCandidate(p.Up[via], to)
+	case !isSecondRoute && r.waitsForCoordinator && r.peer(to).isBrieflyUnresponsive: // no relay, so try it directly
+		return newCandidate(to, 0)
+	}
+	return candidate{}
+}
+
+// mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
+// node, because it also probes indirectly. A refused connection is far more often a stopped process than a firewall, so
+// only a conditional write spends a round trip on finding out.
+func (r writeRoutes) mayBeAlive(id ring.NodeID) bool {
+	peer := r.peer(id)
+	return peer.isInGossip && (!peer.isStopped || r.waitsForCoordinator)
+}
+
+// beginsWith reports whether the given node is the first candidate, and no detour comes before or after it.
+func (l *candidateList) beginsWith(id ring.NodeID) bool {
+	return len(l.coordinators) > 0 && l.coordinators[0] == id && l.detour.Node == 0
+}
+
+// fill hands the candidates to the plan of a round. The detour follows the first coordinator if it is a second route to
+// that node. Otherwise it leads to a preferred one, and so comes first.
+func (l *candidateList) fill(plan *quorum.Round) {
 	spares := plan.Spares
-	for _, id := range coordinators {
+	for _, id := range l.coordinators {
 		spares = append(spares, newCandidate(id, 0))
 	}
 
 	switch {
-	case detour.Node == 0:
-	case len(coordinators) > 0 && detour.RelayTo == coordinators[0]:
-		spares = slices.Insert(spares, 1, detour)
+	case l.detour.Node == 0:
+	case len(l.coordinators) > 0 && l.detour.RelayTo == l.coordinators[0]:
+		spares = slices.Insert(spares, 1, l.detour)
 	default:
-		spares = slices.Insert(spares, 0, detour)
+		spares = slices.Insert(spares, 0, l.detour)
 	}
+	l.plan = plan
 	l.setUntried(spares)
-	return l
 }
 
 // setUntried also limits the plan's calls, so that it never looks for candidates of its own.

@@ -75,26 +75,18 @@ func (f *round) markSent(call *fanout.Call) {
 	f.copies.sent(forwardedCopy{deadline: f.chooseCopyDeadline(call, times.lifetime), isUnpinned: !f.write.Outcome.MayHaveCopy()})
 }
 
-// chooseCopyDeadline returns the time from which a call's coordinator must not apply the write: when we may fail over to
-// another or, for the only candidate, when the client gives up.
-//
-// The last of several candidates first has only the failover budget, because if it stays silent, no other attempt can be
-// acknowledged until its copy has expired. If it proves to be merely slow, its next call has all the remaining time.
+// chooseCopyDeadline gathers what failoverTimes.chooseDeadline needs.
 func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) causal.Stamp {
 	d := f.Dispatcher
-	deadline := min(d.ClusterTime.DeadlineTimestamp(f.write.Deadline()), f.write.AttemptDeadline())
-	started := d.ClusterTime.Now().Add(call.Started.Sub(d.Clock.Now()))
-	if f.candidates.hasNext() {
-		return min(deadline, causal.StampOf(started.Add(lifetime)))
-	}
-
-	limit := causal.StampOf(started.Add(max(lifetime, f.budget)))
-	hasMissedLimit := f.limitedCall != nil && f.limitedCall.State == quorum.Failed
-	if call.Tag == 0 || hasMissedLimit || limit >= deadline {
-		return deadline
-	}
-	f.limitedCall = call
-	return limit
+	limited := f.times.limitedTag
+	return f.times.chooseDeadline(copyTiming{
+		tag:            call.Tag,
+		started:        d.ClusterTime.Now().Add(call.Started.Sub(d.Clock.Now())),
+		lifetime:       lifetime,
+		clientDeadline: min(d.ClusterTime.DeadlineTimestamp(f.write.Deadline()), f.write.AttemptDeadline()),
+		isLast:         !f.candidates.hasNext(),
+		hasMissedLimit: limited != 0 && f.Calls[limited].State == quorum.Failed,
+	})
 }
 
 // markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.

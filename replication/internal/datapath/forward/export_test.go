@@ -28,11 +28,11 @@ var (
 )
 
 func (r *Router) NewRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, detour Candidate, header message.Forward, local func(context.Context) message.Reply) *Round {
-	return r.newRound(ctx, route, coordinators, detour, header, local)
+	return r.newRound(ctx, route, candidateList{coordinators: coordinators, detour: detour}, header, local)
 }
 
 func (r *Router) NewWriteRound(ctx context.Context, w *write.Operation, coordinators []ring.NodeID, detour Candidate) *Round {
-	return r.newWriteRound(ctx, w, coordinators, detour)
+	return r.newWriteRound(ctx, w, candidateList{coordinators: coordinators, detour: detour})
 }
 
 func (r *Router) Admit(ctx context.Context, bucket string, timeout *time.Duration) (*datapath.Slot, error) {

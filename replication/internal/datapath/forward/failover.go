@@ -5,10 +5,11 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // silentCoordinator is what a node knows when the coordinator to which it has forwarded a request exceeds the replica
-// timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O. How long the coordinator may be
+// timeout. Its methods are the rules of failover in the package comment, and perform no I/O. How long the coordinator may be
 // awaited, and whether it is marked down, is decided before by fanout.LateCall.
 type silentCoordinator struct {
 	// The request.
@@ -135,4 +136,73 @@ func (a forwardAttempt) times() attemptTimes {
 		extra = min(extra, max(0, a.remaining*2/5-a.replicaTimeout))
 	}
 	return attemptTimes{extraTimeout: extra, lifetime: max(a.transferTimeout+extra, a.minWait)}
+}
+
+// failoverTimes are the times of a forwarded request that outlast its single calls.
+type failoverTimes struct {
+	budget         time.Duration // see fanout.Dispatcher.FailoverBudget
+	failoverAt     time.Time     // when a write stops waiting for a silent coordinator; a fraction of budget
+	slowFailoverAt time.Time     // the same for one that is working; a fraction of the timeout
+
+	// limitedTag identifies the call to the last candidate whose copy expires before the request. It is 0 if there is none,
+	// because the first call is never limited.
+	limitedTag int
+}
+
+// waitUntil returns when a write fails over from the given coordinator.
+func (t *failoverTimes) waitUntil(s silentCoordinator) time.Time {
+	if s.isWorking() && t.slowFailoverAt.After(t.failoverAt) {
+		return t.slowFailoverAt
+	}
+	return t.failoverAt
+}
+
+// copyTiming is all that the deadline of a forwarded write depends on. Its times are cluster times.
+type copyTiming struct {
+	tag            int
+	started        time.Time
+	lifetime       time.Duration // see attemptTimes
+	clientDeadline causal.Stamp
+	isLast         bool // no candidate is left
+	hasMissedLimit bool // the call with failoverTimes.limitedTag has failed
+}
+
+// chooseDeadline returns the time from which a call's coordinator must not apply the write: when we may fail over to
+// another or, for the only candidate, when the client gives up.
+//
+// The last of several candidates first has only the failover budget, because if it stays silent, no other attempt can be
+// acknowledged until its copy has expired. If it proves to be merely slow, its next call has all the remaining time.
+func (t *failoverTimes) chooseDeadline(c copyTiming) causal.Stamp {
+	if !c.isLast {
+		return min(c.clientDeadline, causal.StampOf(c.started.Add(c.lifetime)))
+	}
+
+	limit := causal.StampOf(c.started.Add(max(c.lifetime, t.budget)))
+	if c.tag == 0 || c.hasMissedLimit || limit >= c.clientDeadline {
+		return c.clientDeadline
+	}
+	t.limitedTag = c.tag
+	return limit
+}
+
+// lateCoordinator is a coordinator that has responded that its copy of a write had expired.
+type lateCoordinator struct {
+	tag             int
+	isAwaited       bool // the write waits for its coordinator, and has not failed over from this one
+	hasSteppedAside bool
+}
+
+// extendFor reports whether a late coordinator gets the next call, with the time that the timeout allows. It does if the
+// budget was too short for the last candidate or for a conditional write, because no other candidate would be faster.
+func (t *failoverTimes) extendFor(c lateCoordinator, now time.Time) bool {
+	if c.tag != 0 && c.tag == t.limitedTag {
+		return true
+	}
+
+	hasMoreTime := t.failoverAt.Before(t.slowFailoverAt) && now.Before(t.slowFailoverAt)
+	if !c.isAwaited || !hasMoreTime || c.hasSteppedAside {
+		return false
+	}
+	t.failoverAt = t.slowFailoverAt
+	return true
 }

@@ -2,6 +2,9 @@ package forward
 
 import (
 	"testing"
+	"time"
+
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // The decision about a silent coordinator, for each rule of the protocol.
@@ -45,6 +48,60 @@ func TestFailover_OwesKeepAlive(t *testing.T) {
 	} {
 		if got := tc.facts.owesKeepAlive(); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A copy expires when its sender may fail over. The last candidate first has the budget, and then the client's deadline.
+func TestFailover_CopyDeadline(t *testing.T) {
+	start := time.UnixMilli(0)
+	at := func(millis int) causal.Stamp {
+		return causal.StampOf(start.Add(time.Duration(millis) * time.Millisecond))
+	}
+	for name, tc := range map[string]struct {
+		timing         copyTiming
+		want           causal.Stamp
+		wantLimitedTag int
+	}{
+		"before another candidate":         {copyTiming{clientDeadline: at(5000)}, at(100), 0},
+		"client gives up first":            {copyTiming{clientDeadline: at(50)}, at(50), 0},
+		"only candidate":                   {copyTiming{clientDeadline: at(5000), isLast: true}, at(5000), 0},
+		"last candidate":                   {copyTiming{clientDeadline: at(5000), isLast: true, tag: 2}, at(1000), 2},
+		"last candidate, short timeout":    {copyTiming{clientDeadline: at(900), isLast: true, tag: 2}, at(900), 0},
+		"last candidate, after its budget": {copyTiming{clientDeadline: at(5000), isLast: true, tag: 3, hasMissedLimit: true}, at(5000), 0},
+	} {
+		times := failoverTimes{budget: time.Second}
+		tc.timing.started = start
+		tc.timing.lifetime = 100 * time.Millisecond
+
+		if got := times.chooseDeadline(tc.timing); got != tc.want || times.limitedTag != tc.wantLimitedTag {
+			t.Errorf("%s: got deadline %v and limited call %d, want %v and %d", name, got, times.limitedTag, tc.want, tc.wantLimitedTag)
+		}
+	}
+}
+
+// A coordinator that has missed its deadline is tried next only if the budget was the cause, and only once.
+func TestFailover_ExtendsForLateCoordinator(t *testing.T) {
+	start := time.UnixMilli(0)
+	for name, tc := range map[string]struct {
+		late    lateCoordinator
+		elapsed time.Duration
+		want    bool
+	}{
+		"put":                         {lateCoordinator{}, time.Second, false},
+		"last candidate":              {lateCoordinator{tag: 2}, time.Second, true},
+		"condition":                   {lateCoordinator{isAwaited: true}, time.Second, true},
+		"condition, out of time":      {lateCoordinator{isAwaited: true}, 5 * time.Second, false},
+		"condition, disk is degraded": {lateCoordinator{isAwaited: true, hasSteppedAside: true}, time.Second, false},
+	} {
+		times := failoverTimes{failoverAt: start.Add(time.Second), slowFailoverAt: start.Add(5 * time.Second), limitedTag: 2}
+		now := start.Add(tc.elapsed)
+
+		if got := times.extendFor(tc.late, now); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+		if tc.late.isAwaited && times.extendFor(tc.late, now) {
+			t.Errorf("%s: the time was extended twice", name)
 		}
 	}
 }

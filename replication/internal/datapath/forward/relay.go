@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
@@ -30,44 +28,6 @@ const (
 	// load most requests end sooner and need none, and most of health.MinTimeout is left for the keep-alive to arrive.
 	keepAliveDelay = health.MinTimeout / 5
 )
-
-// findDetour returns a further route to the coordinator of a write, or the zero value if none is of use. A write needs one
-// if this node cannot reach the key's coordinator. A conditional write also tries a second route before it fails over.
-func (r *Router) findDetour(w *write.Operation, coordinators []ring.NodeID) candidate {
-	p := &w.Placement
-	if len(coordinators) == 0 || p.State.Format < formatlevel.Relays {
-		return candidate{}
-	}
-
-	// Prefer a coordinator that only this node considers down.
-	to := coordinators[0]
-	for _, id := range p.Down {
-		if p.CompareCoordinators(id, to) < 0 && r.mayBeAlive(id, w) && !r.shouldAvoid(id, w) {
-			to = id
-		}
-	}
-	isSecondRoute := to == coordinators[0]
-	if to == r.Self || isSecondRoute && !r.scheduleFailover(w, w.Params.Timeout).triesRelay {
-		return candidate{}
-	}
-
-	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != r.Self && id != to })
-	switch {
-	case via >= 0:
-		return newCandidate(p.Up[via], to)
-	case !isSecondRoute && w.Plan.WaitsForCoordinator && r.Health.IsBrieflyUnresponsive(to): // no relay, so try it directly
-		return newCandidate(to, 0)
-	}
-	return candidate{}
-}
-
-// mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
-// node, because it also probes indirectly. A refused connection is far more often a stopped process than a firewall, so
-// only a conditional write spends a round trip on finding out.
-func (r *Router) mayBeAlive(id ring.NodeID, w *write.Operation) bool {
-	n := r.Health.Node(id)
-	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.Plan.WaitsForCoordinator)
-}
 
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
 // node is unreachable from here too, the reply makes the sender fail over.

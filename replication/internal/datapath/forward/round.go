@@ -20,7 +20,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
-	"github.com/hengedb/henge/ring"
 )
 
 // round forwards a request to one candidate coordinator after another, until any of them responds.
@@ -34,11 +33,8 @@ type round struct {
 	reply   *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
 	lastErr error          // the error of the last failed coordinator; nil if that node never responded
 
-	started        time.Time
-	budget         time.Duration // see fanout.Dispatcher.FailoverBudget
-	failoverAt     time.Time     // when a write stops waiting for a silent coordinator; a fraction of budget
-	slowFailoverAt time.Time     // the same for one that is working; a fraction of the timeout
-	limitedCall    *fanout.Call  // to the last candidate, if its copy expires before the request; see chooseCopyDeadline
+	started time.Time
+	times   failoverTimes
 
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see Router.Unit
 	part   fanout.Part        // the request in that call
@@ -47,17 +43,17 @@ type round struct {
 	candidates candidateList
 }
 
-// newRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
+// newRound prepares to send a request to the given candidates. If this node is next in the failover order, the
 // round calls the function local instead of sending an RPC.
-func (r *Router) newRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, detour candidate, header message.Forward, local func(context.Context) message.Reply) *round {
+func (r *Router) newRound(ctx context.Context, route *placement.Route, candidates candidateList, header message.Forward, local func(context.Context) message.Reply) *round {
 	params := route.Params
-	f := &round{pending: r.pending, params: params, header: header, local: local}
+	f := &round{pending: r.pending, params: params, header: header, local: local, candidates: candidates}
 	f.Init(ctx, r.Dispatcher, f, route, &fanout.Options{
 		Method: message.MethodForward,
 		Plan:   quorum.Round{Serving: quorum.Need{Quorum: 1, Target: 1}, Strict: params.Strict, ReplicaTimeout: params.ReplicaTimeout(0)},
 	})
 	f.started = f.Deadline.Add(-params.Timeout)
-	f.candidates = newCandidateList(&f.Plan, coordinators, detour)
+	f.candidates.fill(&f.Plan)
 	return f
 }
 
@@ -145,7 +141,7 @@ func (f *round) encodeForward(call *fanout.Call) ([]byte, error) {
 func (f *round) describeAttempt(call *fanout.Call) forwardAttempt {
 	p := &f.Route.Placement
 	a := forwardAttempt{
-		budget: f.budget, remaining: f.Deadline.Sub(call.Started),
+		budget: f.times.budget, remaining: f.Deadline.Sub(call.Started),
 		replicaTimeout: f.Plan.ReplicaTimeout, linkAllowance: call.ExtraTimeout,
 		isFirst: call.Tag == 0, isRelayed: isRelay(call),
 	}
@@ -154,7 +150,7 @@ func (f *round) describeAttempt(call *fanout.Call) forwardAttempt {
 		a.readsReplicas = f.write.Plan.ReadsFirst()
 		a.transferTimeout = f.params.ReplicaTimeout(2 * len(f.write.Body()))
 		if f.write.Plan.WaitsForCoordinator {
-			a.minWait = f.failoverAt.Sub(call.Started)
+			a.minWait = f.times.failoverAt.Sub(call.Started)
 		}
 	} else {
 		a.readsReplicas = p.NeedsDistantReplica(f.params.Quorum)
@@ -234,18 +230,14 @@ func (f *round) HandleResponse(call *fanout.Call, body []byte) error {
 	return failoverError{reply.Err}
 }
 
-// handleMissedDeadline gives a coordinator another attempt. If the budget was too short for the last candidate or for a
-// conditional write, that comes next and has the time that the timeout allows, because no other candidate would be faster.
+// handleMissedDeadline gives a coordinator another attempt, either next or after the other candidates.
 func (f *round) handleMissedDeadline(call *fanout.Call) {
-	if call == f.limitedCall {
-		f.candidates.retryNext(call.Member)
-		return
+	late := lateCoordinator{
+		tag:             call.Tag,
+		isAwaited:       f.write.Plan.WaitsForCoordinator && call.Tag == len(f.Calls)-1,
+		hasSteppedAside: f.hasSteppedAside(call),
 	}
-
-	isAwaited := f.write.Plan.WaitsForCoordinator && call.Tag == len(f.Calls)-1
-	hasMoreTime := f.failoverAt.Before(f.slowFailoverAt) && f.Dispatcher.Clock.Now().Before(f.slowFailoverAt)
-	if isAwaited && hasMoreTime && !f.hasSteppedAside(call) {
-		f.failoverAt = f.slowFailoverAt
+	if f.times.extendFor(late, f.Dispatcher.Clock.Now()) {
 		f.candidates.retryNext(call.Member)
 		return
 	}
@@ -333,16 +325,12 @@ func (f *round) ReportUnresponsive(call *fanout.Call) {
 
 	// Determine how much longer the coordinator may be awaited.
 	s.isUp = d.Health.Up(call.Node)
-	failoverAt := f.failoverAt
-	if s.isWorking() && f.slowFailoverAt.After(failoverAt) {
-		failoverAt = f.slowFailoverAt
-	}
 	roundTrip, _ := d.RPC.RoundTrip(call.Node)
 	late.Coordinator = &fanout.LateCoordinator{
 		HasAccepted:   s.hasKeepAlive && !s.isRelayed,
 		SinceWrite:    d.Health.SinceActivity(call.Node, health.CoordinatedWrite),
 		RoundTrip:     roundTrip,
-		UntilFailover: failoverAt.Sub(now),
+		UntilFailover: f.times.waitUntil(s).Sub(now),
 		UntilDeadline: f.Deadline.Sub(now),
 	}
 	decision := late.Decide()
@@ -360,7 +348,7 @@ func (f *round) ReportUnresponsive(call *fanout.Call) {
 		call.LastActivity = now.Add(min(0, decision.MaxWait-f.Plan.ReplicaTimeout-call.ExtraTimeout))
 	case failOverEarly:
 		f.Route.Slot.Yield()
-		f.copies.failedOverEarly(f.failoverAt)
+		f.copies.failedOverEarly(f.times.failoverAt)
 		f.markStarted()
 	case failOver:
 		f.markStarted()

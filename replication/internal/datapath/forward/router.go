@@ -15,7 +15,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/datapath/updatequeue"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
-	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/skew"
 	"github.com/hengedb/henge/replication/request"
@@ -58,11 +57,8 @@ func NewRouter(o Options) *Router {
 // forwarding it. A coordinator that cannot write because of a local failure forwards the write too.
 func (r *Router) Write(ctx context.Context, w *write.Operation) (request.Receipt, error) {
 	coordinators := r.Locator.WriteCoordinators(&w.Placement, w.Params.Strict)
-	if len(coordinators) > 1 && r.shouldAvoid(coordinators[0], w) {
-		coordinators = append(coordinators[1:], coordinators[0])
-	}
-	detour := r.findDetour(w, coordinators)
-	if len(coordinators) > 0 && coordinators[0] == r.Self && detour.Node == 0 {
+	candidates := r.orderCandidates(w, coordinators)
+	if candidates.beginsWith(r.Self) {
 		w.HasNextCoordinator = len(coordinators) > 1
 		receipt, err := r.coordinate(ctx, w)
 		if !isLocalFailure(err) {
@@ -75,44 +71,40 @@ func (r *Router) Write(ctx context.Context, w *write.Operation) (request.Receipt
 		}
 		w.Placement.IsReplica = false // treat this node as a non-replica, so that fallbacks can coordinate if no replica is up
 		coordinators = slices.DeleteFunc(r.Locator.WriteCoordinators(&w.Placement, w.Params.Strict), func(id ring.NodeID) bool { return id == r.Self })
-		detour = r.findDetour(w, coordinators)
 		if len(coordinators) == 0 {
 			return receipt, err
 		}
+		candidates = r.orderCandidates(w, coordinators)
 	}
 
-	reply := r.newWriteRound(ctx, w, coordinators, detour).run()
+	reply := r.newWriteRound(ctx, w, candidates).run()
 	if w.Op == datapath.OpRenew && isUnsupportedOp(reply.Err, w.Placement.State.Format) {
 		return r.renewLocally(ctx, w, reply.Err)
 	}
 	return reply.Receipt, reply.Err
 }
 
-// maxJitter is the mean deviation of the round trip from which a link probably loses packets. A single pause of a node
-// causes half as much.
-const maxJitter = health.MinTimeout / 2
+// orderCandidates gathers what newCandidateList needs.
+func (r *Router) orderCandidates(w *write.Operation, coordinators []ring.NodeID) candidateList {
+	return newCandidateList(coordinators, writeRoutes{
+		self: r.Self, placement: &w.Placement, peer: r.describePeer,
+		mayHaveCopy: w.Outcome.MayHaveCopy(), waitsForCoordinator: w.Plan.WaitsForCoordinator,
+		hasRelays: w.Placement.State.Format >= formatlevel.Relays, triesRelay: r.scheduleFailover(w, w.Params.Timeout).triesRelay,
+	})
+}
 
-// shouldAvoid reports whether a write should try a coordinator last, because an earlier attempt has had no result and the
-// link to that node is much less steady than those to a majority. Such a node passes enough probes to stay up, and would
-// delay every retry alike. First attempts keep the order on which all nodes agree.
-func (r *Router) shouldAvoid(coordinator ring.NodeID, w *write.Operation) bool {
-	if !w.Outcome.MayHaveCopy() {
-		return false
+func (r *Router) describePeer(id ring.NodeID) peerState {
+	n := r.Health.Node(id)
+	_, jitter := r.RPC.RoundTrip(id)
+	return peerState{
+		isUp: r.Health.Up(id), isInGossip: n.InGossip && !n.Peer.Leaving, isStopped: n.Cause == request.CauseStopped,
+		isBrieflyUnresponsive: r.Health.IsBrieflyUnresponsive(id), jitter: jitter,
 	}
-
-	_, jitter := r.RPC.RoundTrip(coordinator)
-	steady := 0
-	for _, id := range w.Placement.Replicas {
-		if _, other := r.RPC.RoundTrip(id); 4*other < jitter && r.Health.Up(id) {
-			steady++
-		}
-	}
-	return jitter >= maxJitter && 2*steady > len(w.Placement.Replicas)
 }
 
 // newWriteRound prepares to forward a write. If the failover reaches this node, it coordinates after all.
-func (r *Router) newWriteRound(ctx context.Context, w *write.Operation, coordinators []ring.NodeID, detour candidate) *round {
-	f := r.newRound(ctx, &w.Route, coordinators, detour, w.ForwardHeader(), func(ctx context.Context) message.Reply {
+func (r *Router) newWriteRound(ctx context.Context, w *write.Operation, candidates candidateList) *round {
+	f := r.newRound(ctx, &w.Route, candidates, w.ForwardHeader(), func(ctx context.Context) message.Reply {
 		if err := r.writes.Locate(w); err != nil { // the failed forwards have changed which nodes are considered up
 			return message.Reply{Err: err}
 		}
@@ -121,9 +113,9 @@ func (r *Router) newWriteRound(ctx context.Context, w *write.Operation, coordina
 		return message.Reply{Receipt: receipt, Err: err}
 	})
 	f.write = w
-	f.budget = r.FailoverBudget(&w.Route, len(w.Body()))
-	f.failoverAt = f.started.Add(r.scheduleFailover(w, f.budget).wait)
-	f.slowFailoverAt = f.started.Add(r.scheduleFailover(w, w.Params.Timeout).wait)
+	f.times.budget = r.FailoverBudget(&w.Route, len(w.Body()))
+	f.times.failoverAt = f.started.Add(r.scheduleFailover(w, f.times.budget).wait)
+	f.times.slowFailoverAt = f.started.Add(r.scheduleFailover(w, w.Params.Timeout).wait)
 	f.copies = copyTracker{toleratesLateCopy: w.Plan.ToleratesLateCopy, needsPin: w.Plan.NeedsPinAfterFailover}
 	return f
 }
@@ -262,8 +254,8 @@ func (r *Router) forwardRead(ctx context.Context, q *read.Request, coordinators 
 	}
 
 	send := func() message.Reply {
-		f := r.newRound(ctx, &q.Route, coordinators, candidate{}, header, local)
-		f.budget = r.FailoverBudget(&q.Route, 0)
+		f := r.newRound(ctx, &q.Route, candidateList{coordinators: coordinators}, header, local)
+		f.times.budget = r.FailoverBudget(&q.Route, 0)
 		return f.run()
 	}
 

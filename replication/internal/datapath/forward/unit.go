@@ -30,7 +30,7 @@ func (r *Router) Unit(ctx context.Context, to ring.NodeID, writes []*write.UnitW
 	hasHungUp := request.HungUp(ctx)
 	for i, w := range writes {
 		coordinators := r.Locator.WriteCoordinators(&w.Placement, w.Params.Strict)
-		f := r.newWriteRound(ctx, w.Operation, coordinators, candidate{})
+		f := r.newWriteRound(ctx, w.Operation, candidateList{coordinators: coordinators})
 		rounds[i] = f
 		if len(coordinators) > 0 && coordinators[0] == to && !hasHungUp {
 			f.shared = &shared
