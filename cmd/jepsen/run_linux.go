@@ -137,6 +137,9 @@ func printOutcome(out io.Writer, o evidence.Run) {
 	for _, s := range o.Skipped {
 		printf(out, "skipped: %s\n", s)
 	}
+	if len(o.Report) > 0 && len(o.Faults) == 0 {
+		printf(out, "no faults were injected; pass --nemesis with faults that this host supports\n")
+	}
 	if len(o.Report) > 0 {
 		printf(out, "network: %s\nreplay:  %s\nverdict: %s\n", o.Facts["network"], o.Replay, o.Report.Valid())
 	}
