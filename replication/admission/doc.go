@@ -84,5 +84,5 @@
 //
 // limit_test.go tests the search for the limit, queue_test.go and untimed_test.go the rejections, and
 // memory_budget_test.go the memory budget. admit_test.go and admit_wait_test.go of package replication test admission
-// on whole nodes.
+// on whole nodes, and its busy_peer_test.go and busy_rules_test.go the rules for busy peers.
 package admission

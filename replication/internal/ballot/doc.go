@@ -176,4 +176,11 @@
 //
 // Paxos assumes that a disk keeps what it has synced. A replica whose disk was rolled back can break a promise until
 // the rollback is detected (see package repair).
+//
+// # Tests
+//
+// script_test.go runs the scripts of messages in testdata, and search_test.go checks the claims for conditional writes
+// in every short schedule. acceptor_test.go, register_test.go and queue_test.go test the single rules. The tests on
+// whole nodes are beside the code that sends the messages, in package write: conditional_test.go, linearizable_test.go
+// and the other files of that prefix, and the search in register_search_test.go.
 package ballot

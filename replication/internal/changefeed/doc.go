@@ -132,4 +132,10 @@
 // latest write, or if the tombstone was collected before the feed read a stale replica's record. A key can expire
 // without an event if every replica loses its record to a corrupt block. docs/limits.md describes these cases for
 // users.
+//
+// # Tests
+//
+// model_test.go checks the claim against a model, with resumed cursors and replaced nodes, and feed_test.go has the
+// ordinary cases. network_partition_test.go, clock_skew_test.go, linearizable_test.go and renewal_test.go test the
+// rules on whole nodes, and expiry_test.go the expiry events.
 package changefeed

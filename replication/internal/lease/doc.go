@@ -77,4 +77,9 @@
 //	request  ┌───────────┬──────────┬─────   response  ┌───────────────────────┐
 //	         │ partition │ root 8 B │ ...              │ one bit per partition │   1: granted
 //	         └───────────┴──────────┴─────             └───────────────────────┘
+//
+// # Tests
+//
+// lease_test.go tests the holder and the grantor, duration_test.go long leases, and bucket_test.go the buckets with
+// their own coordinators. lease_test.go of package read runs gets and writes under leases on whole nodes.
 package lease

@@ -62,4 +62,10 @@
 //	┌─────────┬────────┬─ rows ────────────────────────────────────┐
 //	│ CRC 4 B │ n|JSON │ n|bucket │ n|key │ digest 16 B │ n|object │ …
 //	└─────────┴────────┴───────────────────────────────────────────┘
+//
+// # Tests
+//
+// driver_test.go tests the changes of phase, and transfer_test.go the copying and dropping of partitions.
+// layout_change_test.go of package write tests the requests that run meanwhile, and ingest_test.go of package storage
+// tests ingestion.
 package rebalance

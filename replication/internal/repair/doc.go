@@ -1,6 +1,5 @@
-// Package repair restores a node's local data after a disk fault. Read repair and anti-entropy,
-// which update replicas that have merely missed writes, are elsewhere: in replication/read_repair.go
-// and in package replication/internal/antientropy.
+// Package repair restores a node's local data after a disk fault. Read repair and anti-entropy, which update replicas
+// that have merely missed writes, are elsewhere: in package read and in package replication/internal/antientropy.
 //
 // TableRepairer rebuilds corrupt SSTables from the other replicas, Quarantiner recovers partitions
 // after the disk was rolled back to an older image, and IndexBuilder rebuilds the key index.

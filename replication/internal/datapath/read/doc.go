@@ -11,4 +11,9 @@
 //
 // The near cache (package nearcache) is not part of this path. Applications opt into it, and it avoids the get
 // altogether.
+//
+// # Tests
+//
+// get_test.go tests quorum reads on whole nodes, repair_test.go read repair, lease_test.go reads under a lease, and
+// get_batch_test.go the messages and reads that gets share.
 package read

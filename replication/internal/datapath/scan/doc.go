@@ -88,4 +88,10 @@
 // delete if it is older, as it would against any write.
 //
 // A partition key cannot be split over partitions, so only the application bounds its size.
+//
+// # Tests
+//
+// scan_test.go, key_order_test.go, key_order_cluster_test.go and range_test.go test scans, and linearizable_test.go and
+// votes_test.go those of linearizable buckets. query_test.go, query_faults_test.go and array_range_test.go test
+// queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and index_model_test.go.
 package scan

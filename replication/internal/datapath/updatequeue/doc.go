@@ -58,4 +58,10 @@
 // Outside linearizable buckets, a command that writes nothing can still reply on the basis of a value that then loses
 // to a rival conditional write. That happens if the command could not be queued, if the value's write failed under
 // another coordinator, or if this coordinator has forgotten the failure (write/undecided.go).
+//
+// # Files and tests
+//
+// queue.go has the queues, batch.go commits a batch, and offers.go has the origin's side of an offer. The origin
+// resolves a batch in update.go of package replication. update_test.go tests the rules on whole nodes, and
+// offers_test.go the offers alone.
 package updatequeue

@@ -1,4 +1,5 @@
-// Package write coordinates puts, deletes, document updates and TTL renewals.
+// Package write coordinates puts, deletes, document updates and TTL renewals, once package forward has brought them to
+// their key's coordinator.
 //
 //	Path.Begin        validate.go   the request, which no other file changes
 //	Path.Retry        path.go       for each attempt:
@@ -9,16 +10,137 @@
 //	                  register.go       a linearizable key: CASPaxos; register_read.go has its reads
 //	Outcome           outcome.go    whether a failed write may be stored
 //
-// The plan and the computation of the next object (mutation.go, proposal.go) are pure. The protocols share their I/O:
-// the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
-// missed_versions.go makes a put replace what its coordinator had missed.
-// retried.go has the rules for a write of which several copies may exist, which search_test.go checks in every
-// schedule. unit.go lets plain puts share
-// their messages, as voted_unit.go does for creates. quorum_group.go and register_group.go let the writes of a contended
-// key share a commit, and turns.go makes its optimistic updates read one after another.
+// "Kinds of write" in docs/protocol.md says which write takes which protocol. The plan and the computation of the next
+// object (mutation.go, proposal.go) are pure. The protocols share their I/O: the first phase (prepare_round.go), the
+// local commit (local.go) and the fan-out to the replicas (round.go). Three functions can decide that a put may be
+// acknowledged, namely collectAcks, awaitSingleReplica and unit.run, so a new condition for that belongs in all of
+// them.
 //
-// collectAcks, awaitSingleReplica and unit.run each decide that a put may be acknowledged. ack_conditions_test.go runs
-// every condition for that against every way to commit.
+// # Hiding a duplicate
 //
-// Tests that need a cluster are in package replication, because each test binary that links Pebble costs seconds.
+// A write that gets no response is sent again, and each coordinator that receives a copy of it can apply that until its
+// deadline. If two of them do, each of the two versions is a duplicate of the other. A later write may replace only
+// one, so reads hide the other, or the old value would return. But whatever the hidden version had replaced disappears
+// with it. This invariant keeps that from losing a write:
+//
+//	A duplicate is hidden only by a version that is dated after everything that the duplicate has replaced.
+//
+// Here each line is one side of a network partition, and time runs from left to right:
+//
+//	n1:  put x → y replaces x
+//	n2:                         put z → the retry of x replaces z
+//
+// n1's version of x is dated before z, so it does not hide the retry, and the merged key shows x and y. If it did, the
+// key would show only y, although z was acknowledged later. The invariant suffices because a version is always dated
+// after those that it replaces. Timestamps therefore rise along every chain of replaced and hidden versions, and the
+// chain must end at a visible value or a delete. The price is that a replaced value can return, as x does here.
+//
+// Package causal does the hiding, in visibility.go. This package supplies the records and their timestamps. mutation.go
+// recognizes a write that has been applied, and pins the operation of a retry. retried.go dates that pin, checks
+// deadlines, and keeps the items of a resent batch in order. missed_versions.go writes the second version by which a
+// put replaces what its coordinator had missed. docs/protocol-retries.md has the proof in full, and two further
+// invariants for documents and batches.
+//
+// # Taking over a linearizable key
+//
+// A linearizable key has no leader and no lease, so a takeover needs no election and no wait. When a request fails
+// over, the next primary simply runs the two phases of Paxos (register.go), as every write does:
+//
+//	n1:  prepare(5) → propose x under ballot 5 → falls silent
+//	n2:  prepare(9): a majority promises, and returns its objects → apply the request to the object
+//	     with the highest ballot → propose the result under ballot 9 → respond once a majority has accepted it
+//
+// A proposal is chosen once a majority has durably accepted it. The rule is that the new coordinator never starts from
+// its own object alone. It first gets a majority to promise a ballot above all their earlier promises, builds on the
+// highest proposal that they return, and responds only when its own proposal is chosen.
+//
+// Claim: a takeover loses no chosen write, applies no write twice, and is not undone by the old coordinator.
+//
+//   - If x was chosen, its majority shares a replica with the one that has promised ballot 9, so n2 builds on x.
+//   - If x was not chosen, n2 may find it and complete it. Otherwise x can never be chosen under ballot 5, because a
+//     majority now rejects that ballot. The same holds for whatever else n1 still sends under it.
+//   - The object has a history of its recent operations (proposal.go). If the request is itself a retry of x, and n2
+//     finds x there, it proposes the value unchanged and reports the outcome of x. If the history may have evicted x,
+//     the retry fails with write_conflict instead of being applied.
+//
+// A read takes over in the same way, unless a majority has already accepted the coordinator's object and nothing later
+// (register_read.go). If the old coordinator is still alive, the two can only delay each other. Package ballot has the
+// acceptor's side, the full proof, and the rules by which two coordinators take turns.
+//
+// takeover.go is not part of this protocol. It serves the conditional writes of other buckets, whose objects have no
+// such history: a new coordinator remembers that it has won with a write on top of its predecessor's, so that a retry
+// of the predecessor's write succeeds.
+//
+// # Contended keys
+//
+// These rules keep the writers of a hot key from starving each other. Rules 1 and 4 only delay requests, so safety does
+// not depend on them. Rules 2 and 3 are safe because a group produces what its writes would have produced one after
+// another.
+//
+//  1. While a batch of atomic updates is between its read and its write, other writes of the key wait, for at most
+//     maxUpdateWait. Otherwise a stream of puts would fail the batch's condition every time (quorum.go).
+//
+//  2. The writes that wait for a linearizable key share the next proposal, in order, instead of taking two round trips
+//     each. No write is decided before that proposal is chosen, because its result may depend on the others. Groups are
+//     paced, so that the key's history remembers their outcomes for long enough. A write that is in no group after half
+//     of its timeout fails with overload, and has stored nothing (register_group.go).
+//
+//  3. Unconditional puts and document updates that wait for an ordinary key share one commit if they have the same
+//     quorum, so that the object is not stored and sent once per write. Each is applied in order, and checks its own
+//     deadline (quorum_group.go). Writes that read first share their reads as gets do, but never a read that began
+//     before they arrived.
+//
+//  4. After a condition has failed, the reads of optimistic updates (Read-Intent: update) take turns at the key's
+//     coordinator. Otherwise all clients would read the same version, and all but one would fail again. Each read waits
+//     for the write of the previous reader, and the oldest update (Update-Age) goes first (turns.go).
+//
+// # Units
+//
+// Small requests for different keys can form a unit, which sends one message to each peer instead of one per key, and
+// gets a result for each key:
+//
+//	put a ┐                              ┌─▶ n2: a, b, c in one message and one commit
+//	put b ├─▶ one commit on this node ───┤
+//	put c ┘                              └─▶ n3: likewise
+//
+// The keys of a batch, of MSET or MGET, or of a Redis pipeline form units of up to [MaxUnitBytes], each of which is
+// admitted as one request and has one timeout. A pipeline groups only the plain GET or SET commands that have already
+// arrived, and never waits for more. Concurrent single puts form units on their coordinator, except in a bucket of
+// documents, but each keeps its own admission, deadline, quorum and receipt (unit_queue.go).
+//
+// Claim: units weaken no guarantee, because each key passes the checks of a single request, and leaves the unit if it
+// needs more than the common case.
+//
+//   - A put qualifies if it is synced, has at most request.MaxUnitValue bytes, needs no preceding read, and is its
+//     key's only item in the batch. The key's replicas must be up, nearby and not changing ([Path.FitsUnit]). If an ack
+//     is late, fails or reports a concurrent version, the put continues alone, as the same attempt (unit.go).
+//   - On every replica, the puts share a Pebble batch, but each makes all the checks of a single write under its key
+//     lock. storage/unit.go explains how a unit avoids waiting while it holds those locks.
+//   - The coordinator adds a delta to each put, which saves a replica with the same previous object the lookup and the
+//     merge (storage/unit_delta.go). A delta passes the same checks as a merge, including protocol rules R3 and R5 and
+//     the bucket's generation. It adds the same change records, and waits for the same leases. Garbage collection can
+//     return a Merkle leaf to the hash that a delayed delta expects, but that write is then rejected for its old GC
+//     epoch.
+//   - A create, which is a put with If-None-Match: *, qualifies like a put, except in a bucket of documents. That is
+//     how a restore keeps existing values. Each create remains a conditional write with its own ballot and votes, so it
+//     has the same result as if it had run alone (voted_unit.go).
+//   - A Redis get of a small value is served if R nearby primaries report the same digest and GC epoch under the
+//     sender's cluster state. Otherwise, or if a response is late, the key is read alone (read/unit.go).
+//
+// Linearizable buckets and throttled bulk requests use no units.
+//
+// # Tests
+//
+//   - Hiding a duplicate: TestLostWrite_RetryAcrossPartition in lost_write_test.go runs the schedule above on whole
+//     nodes, and TestSearch_Retries in search_test.go checks the invariant in every short schedule. duplicates_test.go,
+//     retried_test.go, late_attempt_test.go, replay_records_test.go, batch_resend_test.go and
+//     missed_versions_cluster_test.go test the single rules.
+//   - Taking over a linearizable key: TestLinearizable_NetworkPartition in linearizable_test.go and
+//     TestLinearizable_RetryOutcome in linearizable_retry_test.go run it on whole nodes, and TestSearch_Registers in
+//     register_search_test.go checks the claim in every short schedule. linearizable_ballot_test.go and
+//     linearizable_rivals_test.go have competing coordinators.
+//   - Other writes: put_test.go, quorum_test.go and sloppy_quorum_test.go test plain writes, and conditional_test.go
+//     those with votes. ack_conditions_test.go runs every condition for an acknowledgement against every way to commit.
+//   - Contended keys: contention_test.go and turns_test.go.
+//   - Units: unit_test.go, unit_acks_test.go, unit_create_test.go and unit_queue_test.go.
 package write
