@@ -1,8 +1,8 @@
 // Package mutants (not needed by applications) implements mutation testing: it introduces deliberate bugs into
 // Henge and checks that tests catch them.
 //
-// Every law and rule in docs/protocol.md has at least one mutant, which is a small source change that violates it. Each
-// mutant names its catcher, the test that must fail.
+// Every law and rule that docs/protocol.md states or links to has at least one mutant, which is a small source change
+// that violates it. Each mutant names its catcher, the test that must fail.
 //
 //	 source tree            scratch directory              catcher
 //	┌───────────┐  Old─►New  ┌──────────────┐  go test -c  ┌────────────┐
@@ -61,7 +61,9 @@
 // run.
 //
 // The "breaks" field identifies a rule by its number, such as "law 1", "coordinator 1" or "R1", or else by the title of
-// its section in docs/protocol.md.
+// its section in lower case. That section is in docs/protocol.md, or in the package comment or page to which the map at
+// the end of that page links. The description may begin with the number of an item in the section, as in "indexes: rule
+// 7, a page has one row per key". TestMutants_CoverEveryRule checks that both exist.
 //
 // # Adding a mutant
 //

@@ -13,7 +13,7 @@ type Mutant struct {
 	At   string // "file:line" in testdata where this mutant is defined
 	Name string // short description of the bug
 
-	Breaks string // a law or rule in docs/protocol.md, such as "law 1" or "R3"
+	Breaks string // a law or rule that docs/protocol.md states or links to, such as "law 1" or "R3"
 	Rule   string // the violated property, in one sentence
 
 	File string // relative to the module root

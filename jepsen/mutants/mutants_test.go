@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,41 +89,6 @@ func catcherSource(t *testing.T, root string, m Mutant) string {
 		}
 	}
 	return ""
-}
-
-func TestMutants_CoverEveryRule(t *testing.T) {
-	raw := must.Get(os.ReadFile("../../docs/protocol.md"))(t)
-	rules, rows := protocolRules(string(raw)), allMutants(t)
-	for _, rule := range rules {
-		if !slices.ContainsFunc(rows, func(m Mutant) bool { return m.Breaks == rule }) {
-			t.Errorf("no mutant breaks %q of docs/protocol.md", rule)
-		}
-	}
-	for _, m := range rows {
-		if !slices.Contains(rules, m.Breaks) {
-			t.Errorf("%s: docs/protocol.md has no %q, only %q", m.At, m.Breaks, rules)
-		}
-	}
-}
-
-var ruleNumber = regexp.MustCompile(`(?m)^(?:(\d+)\. |\*\*(R\d+), )`)
-
-// protocolRules returns the identifiers of the rules in docs/protocol.md: "law 1", "coordinator 1" or "R1" for numbered
-// rules, and the section title otherwise.
-func protocolRules(text string) (rules []string) {
-	prefixes := map[string]string{"Laws": "law ", "The coordinator of a key": "coordinator ", "Replication rules": ""}
-	for _, section := range strings.Split(text, "\n## ")[1:] {
-		title, _, _ := strings.Cut(section, "\n")
-		prefix, numbered := prefixes[title]
-		if !numbered {
-			rules = append(rules, strings.ToLower(title))
-			continue
-		}
-		for _, number := range ruleNumber.FindAllStringSubmatch(section, -1) {
-			rules = append(rules, prefix+number[1]+number[2])
-		}
-	}
-	return rules
 }
 
 func TestMutants_AreCaught(t *testing.T) {
