@@ -20,7 +20,7 @@ import (
 )
 
 // This file admits and routes units: keys of one request that share an admission slot, a timeout and one message per
-// peer. See "Units" in docs/protocol.md.
+// peer. See "Units" in package write.
 
 const (
 	// maxUnitKeys limits the keys of a unit of reads.

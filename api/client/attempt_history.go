@@ -3,8 +3,8 @@ package client
 import "time"
 
 // attemptHistory records what has become of a call's attempts. It alone decides whether the request may have been
-// applied, whether a success may be acknowledged, and when the call may return. These are rules 1 and 2 of "Retried
-// writes" in docs/protocol.md. It performs no I/O and reads no clock, and its zero value is an empty history.
+// applied, whether a success may be acknowledged, and when the call may return. These are rules 1 and 2 of "Rules for
+// attempts" in docs/protocol-retries.md. It performs no I/O and reads no clock, and its zero value is an empty history.
 //
 // The caller sends an attempt only once the time that liveUntil returns has passed. Several attempts can therefore be in
 // flight, but only the latest can still be applied, and the history needs no list of them.

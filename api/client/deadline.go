@@ -15,7 +15,7 @@ import (
 
 // This file keeps an abandoned attempt of a write from being applied after the call has returned. Each attempt carries a
 // deadline in cluster time, and the call neither retries nor returns until that has passed or the node has responded.
-// The time from sending an attempt to its deadline is its lifetime. The rules are in docs/protocol.md.
+// The time from sending an attempt to its deadline is its lifetime. The rules are in docs/protocol-retries.md.
 
 const (
 	// baseLifetime is the lifetime of a small write to a fast node. It need not cover the fsync or the replication, and it is

@@ -22,7 +22,8 @@ import (
 //  3. It stores the values, if it still has that intent.
 //
 // The third step and a rival's clearing of the intent race on one linearizable key, so exactly one of them wins, and
-// nobody has to find out whether a writer has crashed. docs/protocol.md specifies the format for other languages.
+// nobody has to find out whether a writer has crashed. docs/writing-clients.md specifies the format for other
+// languages.
 
 const (
 	intentMeta = "unique-intent"

@@ -2,8 +2,8 @@
 // otherwise fail the conditions of all the others.
 //
 // The queue admits a caller as the leader of a group, which makes one read and at most one write. The leader can invite
-// the next waiters to share these requests. The rules are in the section "Shared updates" of docs/protocol.md, and
-// testdata/traces.json defines them by examples for this package and for the Python and JavaScript clients.
+// the next waiters to share these requests. The rules are in the section "Shared updates" of docs/writing-clients.md,
+// and testdata/traces.json defines them by examples for this package and for the Python and JavaScript clients.
 package keyqueue
 
 import (

@@ -16,7 +16,7 @@ import (
 )
 
 // updateGroup is the updates of a key that share one read and one conditional write. Each member must get the result
-// that it would get if the updates had run one after another; see "Shared updates" in docs/protocol.md.
+// that it would get if the updates had run one after another; see "Shared updates" in docs/writing-clients.md.
 //
 // Merge functions run on their callers' goroutines. A group of one does too, and any other has its own.
 type updateGroup struct {

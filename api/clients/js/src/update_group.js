@@ -1,4 +1,4 @@
-// The updates of a key that share a read and a write, as specified under "Shared updates" in docs/protocol.md.
+// The updates of a key that share a read and a write, as specified under "Shared updates" in docs/writing-clients.md.
 
 import { HengeError } from './errors.js'
 import { MAX_SHARE_TIME } from './update_queue.js'

@@ -1,4 +1,4 @@
-"""The updates of a key that share a read and a write, as specified under "Shared updates" in docs/protocol.md."""
+"""The updates of a key that share a read and a write, as specified in docs/writing-clients.md."""
 
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -7,8 +7,8 @@ import (
 )
 
 // copyTracker records which coordinators can still apply their copy of a forwarded write, and decides whether and when
-// the write may be acknowledged. These are rules 1 and 2 of "Retried writes" in docs/protocol.md. It performs no I/O and
-// reads no clock.
+// the write may be acknowledged. These are rules 1 and 2 of "Rules for attempts" in docs/protocol-retries.md. It
+// performs no I/O and reads no clock.
 //
 // Calls are identified by their tags, which count from 0 in the order of sending. An ordinary timeout and a broken
 // connection are not events, because they prove nothing: the copy lives until its deadline.

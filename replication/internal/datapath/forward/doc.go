@@ -139,7 +139,8 @@
 // copies_test.go check the claim that no copy outlives the response, and schedule_test.go tries every combination of
 // responses from three replicas.
 //
-// round_test.go tests rule 2, coordinator_change_test.go rules 3 and 4, relay_test.go rules 5 and 6, and
-// step_aside_test.go rule 8. deadline_test.go and clock_step_test.go test the deadlines, and stale_layout_test.go a
-// sender whose layout is out of date.
+// candidates_test.go has a table for the order of the candidates. round_test.go tests rule 2,
+// coordinator_change_test.go rules 3 and 4, relay_test.go rules 5 and 6, and step_aside_test.go rule 8.
+// deadline_test.go and clock_step_test.go test the deadlines, and stale_layout_test.go a sender whose layout is out of
+// date.
 package forward

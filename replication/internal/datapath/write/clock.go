@@ -13,8 +13,8 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// This file has a coordinator's waits for the upper bounds of its hybrid clock and its ballots. "Time" in
-// docs/protocol.md argues why they suffice.
+// This file has a coordinator's waits for the upper bounds of its hybrid clock and its ballots. "The clock after a
+// crash" in package storage argues why they suffice.
 
 // stallLimit returns how long a write waits for the local disk before another coordinator has a better chance. The
 // last candidate waits for the whole timeout, because all disks may be slow.

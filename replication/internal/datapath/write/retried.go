@@ -15,7 +15,7 @@ import (
 )
 
 // This file keeps the other copies of a retried write from undoing later writes. The rules and the argument for them
-// are under "Retried writes" in docs/protocol.md.
+// are in docs/protocol-retries.md.
 
 var errAttemptExpired = fmt.Errorf("%w before the write was applied; resend it with a later deadline", request.ErrAttemptExpired)
 

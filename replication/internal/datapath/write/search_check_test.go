@@ -407,7 +407,7 @@ func (j *judge) checkReturn(write int8, i item) statespace.Verdict {
 	return statespace.Verdict{}
 }
 
-// explainReturn judges a value that has survived a later write. Its allowances are known issues in docs/protocol.md.
+// explainReturn judges a value that has survived a later write. Its allowances are known issues in docs/limits.md.
 func (j *judge) explainReturn(write, later int8, i item) statespace.Verdict {
 	c, d := &j.h.writes[write], &j.h.writes[later]
 	isDocument := j.policy == ring.PolicyMerge
