@@ -23,7 +23,8 @@
 // duplicate has been replaced. But whatever the hidden version had replaced disappears with it, so every rule that
 // hides a version keeps this invariant:
 //
-//	A duplicate is hidden only by a version that is dated after everything that the duplicate has replaced.
+//	A duplicate is hidden only if another version of the same write has been replaced, and that version is dated
+//	after everything that the duplicate has replaced.
 //
 // Here each line is one side of a network partition, and time runs from left to right:
 //
@@ -43,9 +44,9 @@
 // records (replay_records.go) and [RegisterState.Forgotten] only keep a write from being applied again.
 // docs/protocol-retries.md has a schedule for each of these five records.
 //
-// hiding_test.go and replaced_test.go test the invariant. visibility_test.go, pins_test.go, copies_test.go and
-// replay_records_test.go test the records. The tests TestSearch_* of package write check it in every short schedule of
-// retried writes.
+// TestLive_HidesOnlyOverOlderWrites in hiding_test.go shows both outcomes, and replaced_test.go tests the timestamps.
+// visibility_test.go, pins_test.go, copies_test.go and replay_records_test.go test the records. The tests TestSearch_* of
+// replication/internal/datapath/write check the invariant in every short schedule of retried writes.
 //
 // # Encoding
 //

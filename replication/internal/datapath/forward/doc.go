@@ -4,7 +4,7 @@
 //
 // The node that has received a request from its client is the sender. The nodes that it may try, in order, are the
 // candidates. A copy of a write is the write as it was sent to one candidate, which can apply it until the copy's
-// deadline.
+// deadline. A pin is a record in the key's object by which it recognizes the write later (package storage/causal).
 //
 // # Failover from a silent coordinator
 //
@@ -19,17 +19,20 @@
 //	  └── responds to the client, but not before T
 //
 // A read, or a write without a condition, fails over after one replica timeout. A write waits longer if its coordinator
-// has sent a keep-alive. A conditional write waits for most of its timeout in any case, unless its bucket is
-// linearizable. Rules 2 and 6 below have the details.
+// has sent a keep-alive. A conditional write usually waits longer even without one. Rules 2, 6, 7 and 9 below have the
+// times and the exceptions.
 //
 // Claim: a failover undoes no later write. The sender reports success only after each copy has had a response or has
 // expired (copy_tracker.go), and no coordinator applies an expired copy. The copy at the silent coordinator therefore
 // cannot overwrite the client's next write.
 //
 // The silent coordinator may already have applied its copy in time, so that the write has two versions. The second copy
-// therefore pins the operation in the key's object, and reads hide the duplicate by that pin whenever it appears. A
-// write with a ballot, except a sloppy one in a last-write-wins bucket, relies on its first phase and the pin instead
-// of the deadline (write.Plan.ToleratesLateCopy). docs/protocol-retries.md has the argument for pins.
+// therefore pins the operation, and reads hide the duplicate by that pin whenever it appears.
+// docs/protocol-retries.md has the argument.
+//
+// Conditional and linearizable writes begin by collecting promises for a ballot (package ballot). A late copy of one
+// finds the pin in that phase, or else replaces only the version that it names, so the sender need not wait for it to
+// expire (write.Plan.ToleratesLateCopy). That does not hold with a sloppy quorum in a last-write-wins bucket.
 //
 // # The coordinator of a key
 //
@@ -47,12 +50,12 @@
 //     coordinator is alive, and the write would race with those that it is still coordinating.
 //
 //     A node is unresponsive after its replica timeout, which is the smoothed round trip to it plus a margin for the
-//     deviation, as in RFC 6298 (health.Health.Timeout). A request gives one node at most a third of its timeout, which
-//     leaves time for the others, and more if the coordinator must read first. A copy expires when its sender or relay
-//     stops waiting for it.
+//     deviation, as in RFC 6298 (health.Health.Timeout). That is at most a third of the request's timeout, which
+//     leaves time for the other nodes, and more if the coordinator must read first. Rule 6 lets a write wait beyond it.
+//     Except in rule 7, a copy has expired when its sender or relay stops waiting for it.
 //
-//     A coordinator does not try nodes that have long been down for a forwarded request, and fails that request once it
-//     waits only for them, because the sender may still reach them. A forwarded write also stops waiting for a
+//     The sender may reach nodes that the coordinator cannot. A coordinator therefore fails a forwarded request as soon
+//     as it would have to wait for nodes that have long been down. A forwarded write also stops waiting for a
 //     linearizable key if the coordinator reaches no majority. Any request that waits only for nodes that are down
 //     starts over if another node has recovered. The sender retries not_ready until the timeout, because a replica can
 //     hand over or receive a partition before the sender learns of it.

@@ -16,30 +16,16 @@
 // acknowledged, namely collectAcks, awaitSingleReplica and unit.run, so a new condition for that belongs in all of
 // them.
 //
-// # Hiding a duplicate
+// # Retried writes
 //
 // A write that gets no response is sent again, and each coordinator that receives a copy of it can apply that until its
-// deadline. If two of them do, each of the two versions is a duplicate of the other. A later write may replace only
-// one, so reads hide the other, or the old value would return. But whatever the hidden version had replaced disappears
-// with it. This invariant keeps that from losing a write:
+// deadline. If two of them do, each of the two versions is a duplicate of the other. Package storage/causal decides when
+// a read hides one, and has the invariant by which that loses no write.
 //
-//	A duplicate is hidden only by a version that is dated after everything that the duplicate has replaced.
-//
-// Here each line is one side of a network partition, and time runs from left to right:
-//
-//	n1:  put x → y replaces x
-//	n2:                         put z → the retry of x replaces z
-//
-// n1's version of x is dated before z, so it does not hide the retry, and the merged key shows x and y. If it did, the
-// key would show only y, although z was acknowledged later. The invariant suffices because a version is always dated
-// after those that it replaces. Timestamps therefore rise along every chain of replaced and hidden versions, and the
-// chain must end at a visible value or a delete. The price is that a replaced value can return, as x does here.
-//
-// Package causal does the hiding, in visibility.go. This package supplies the records and their timestamps. mutation.go
-// recognizes a write that has been applied, and pins the operation of a retry. retried.go dates that pin, checks
-// deadlines, and keeps the items of a resent batch in order. missed_versions.go writes the second version by which a
-// put replaces what its coordinator had missed. docs/protocol-retries.md has the proof in full, and two further
-// invariants for documents and batches.
+// This package supplies the records and timestamps that the invariant relies on. mutation.go recognizes a write that has
+// been applied, and pins the operation of a retry. retried.go dates that pin, checks deadlines, and keeps the items of a
+// resent batch in order. missed_versions.go writes the second version by which a put replaces what its coordinator had
+// missed. docs/protocol-retries.md has a schedule for each of these.
 //
 // # Taking over a linearizable key
 //
@@ -67,9 +53,8 @@
 // (register_read.go). If the old coordinator is still alive, the two can only delay each other. Package ballot has the
 // acceptor's side, the full proof, and the rules by which two coordinators take turns.
 //
-// takeover.go is not part of this protocol. It serves the conditional writes of other buckets, whose objects have no
-// such history: a new coordinator remembers that it has won with a write on top of its predecessor's, so that a retry
-// of the predecessor's write succeeds.
+// The objects of other buckets have no such history. After a failover, the retry of a conditional write can succeed
+// there only because its new coordinator remembers which writes it has built on (inherited_writes.go).
 //
 // # Contended keys
 //
@@ -131,14 +116,13 @@
 //
 // # Tests
 //
-//   - Hiding a duplicate: TestLostWrite_RetryAcrossPartition in lost_write_test.go runs the schedule above on whole
-//     nodes, and TestSearch_Retries in search_test.go checks the invariant in every short schedule. duplicates_test.go,
-//     retried_test.go, late_attempt_test.go, replay_records_test.go, batch_resend_test.go and
-//     missed_versions_cluster_test.go test the single rules.
-//   - Taking over a linearizable key: TestLinearizable_NetworkPartition in linearizable_test.go and
-//     TestLinearizable_RetryOutcome in linearizable_retry_test.go run it on whole nodes, and TestSearch_Registers in
-//     register_search_test.go checks the claim in every short schedule. linearizable_ballot_test.go and
-//     linearizable_rivals_test.go have competing coordinators.
+//   - Retried writes: lost_write_test.go runs on whole nodes the schedules in which hiding a duplicate could lose a
+//     write, and TestSearch_Retries in search_test.go checks every short schedule. duplicates_test.go, retried_test.go,
+//     late_attempt_test.go, replay_records_test.go, batch_resend_test.go and missed_versions_cluster_test.go test the
+//     single rules.
+//   - Taking over a linearizable key: TestLinearizable_Takeover in linearizable_test.go runs the three cases of the claim
+//     on whole nodes, and TestSearch_Registers in register_search_test.go checks it in every short schedule.
+//     linearizable_ballot_test.go and linearizable_rivals_test.go have competing coordinators.
 //   - Other writes: put_test.go, quorum_test.go and sloppy_quorum_test.go test plain writes, and conditional_test.go
 //     those with votes. ack_conditions_test.go runs every condition for an acknowledgement against every way to commit.
 //   - Contended keys: contention_test.go and turns_test.go.

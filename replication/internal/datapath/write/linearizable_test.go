@@ -110,6 +110,29 @@ func TestLinearizable_NetworkPartition(t *testing.T) {
 	})
 }
 
+// A new coordinator builds on the last chosen write although its own object lacks it, and does not apply that write again
+// when it is retried. A proposal that only the old coordinator has accepted does not return with that node.
+func TestLinearizable_Takeover(t *testing.T) {
+	nodetest.RunLinearizable(t, 3, func(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node) {
+		c.IsolateAndMarkDown(p[0], p[1])
+		chosen := must.Get(p[0].PutRegister(t, "chosen", request.WriteOptions{OpID: "x"}))(t)
+		p[0].AcceptOnlyHere(t, "not chosen", request.WriteOptions{})
+		c.SplitNetwork(p[:1], p[1:])
+		if stored := p[1].StoredRegister(t); stored != nil {
+			t.Fatalf("the next coordinator already has %+v", stored)
+		}
+
+		must.Get(p[1].CoordinateHere(t, nodetest.RegisterKey, "new", request.WriteOptions{IfMatch: chosen.ETag}))(t)
+		must.Get(p[1].CoordinateHere(t, nodetest.RegisterKey, "chosen", request.WriteOptions{OpID: "x", RetryAge: time.Second}))(t)
+		p[1].ExpectRegister(t, "new")
+
+		c.HealAround(p[0], p[1:]...)
+		for _, n := range p {
+			n.ExpectRegister(t, "new")
+		}
+	})
+}
+
 func delayWALFsync(op errorfs.Op) error {
 	if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".log") {
 		time.Sleep(60 * time.Millisecond)
