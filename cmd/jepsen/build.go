@@ -34,6 +34,30 @@ replay. One binary serves combined and all its presets, and another brief and fe
 	return c
 }
 
+func (a *app) overlayCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "overlay",
+		Short: "Print the path of a file for go test -overlay, with which your tests in package lab replay",
+		Long: `Print the path of a file for go test -overlay. It patches the Go runtime so that, with
+one CPU, a seed of package lab also determines the order of goroutines. Run it in your
+module, because the file fits only the toolchain that the module selects.
+
+The file is kept in your cache directory, and the toolchain is not modified. The first
+build with it recompiles every package. Use it only for tests.`,
+		Example: `  go mod edit -tool github.com/hengedb/henge/cmd/jepsen && go mod tidy
+  go test -cpu 1 -overlay "$(go tool jepsen overlay)"`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			path, err := simulate.Overlay(c.Context(), ".")
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(a.std.out, path)
+			return err
+		},
+	}
+}
+
 func (a *app) buildSimulation(ctx context.Context, test, binary string) error {
 	binary, err := filepath.Abs(binary)
 	if err != nil {

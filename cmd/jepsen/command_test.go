@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -75,7 +76,7 @@ func TestReport_WritesPage(t *testing.T) {
 }
 
 func TestCommandLine_UsageErrors(t *testing.T) {
-	for _, args := range [][]string{{"nonsense"}, {"check"}, {"sim", "--seeds", "x"}, {"report", "a", "b"}, {"replay"}} {
+	for _, args := range [][]string{{"nonsense"}, {"check"}, {"sim", "--seeds", "x"}, {"report", "a", "b"}, {"replay"}, {"overlay", "x"}} {
 		if code, _, err := runJepsen(t, args...); code != exitUsage || !strings.Contains(err, "jepsen --help") {
 			t.Errorf("%q: code %d, %s", args, code, err)
 		}
@@ -104,5 +105,36 @@ func TestReplay_ResolvesArgument(t *testing.T) {
 	must.Do(t, evidence.SaveSummary(dir, evidence.Run{Name: "x", Replay: "some command"}))
 	if _, _, err := o.resolveReplayArg(dir); err == nil || !strings.Contains(err.Error(), "some command") {
 		t.Errorf("run that was not simulated: got %v, want an error with its replay command", err)
+	}
+}
+
+// In a module that does not even require Henge, the command prints only a path in the user's cache, and always the same.
+func TestOverlay_OutsideCheckout(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	t.Chdir(t.TempDir())
+	must.Do(t, os.WriteFile("go.mod", []byte("module example.com/shop\n"), 0o600))
+
+	code, out, stderr := runJepsen(t, "overlay")
+	if strings.Contains(stderr, "is in the module cache") {
+		t.Skipf("skipped: %s", stderr)
+	}
+	if code != exitOK || !strings.HasPrefix(out, must.Get(os.UserCacheDir())(t)) {
+		t.Fatalf("code %d\n%s%s", code, out, stderr)
+	}
+	must.Get(os.Stat(strings.TrimSuffix(out, "\n")))(t)
+
+	if _, again, _ := runJepsen(t, "overlay"); again != out {
+		t.Errorf("got %q, and then %q", out, again)
+	}
+}
+
+// The command prints the remedy, and no path, for a toolchain that GOTOOLCHAIN has downloaded.
+func TestOverlay_ToolchainInModuleCache(t *testing.T) {
+	root := must.Get(exec.Command("go", "env", "GOROOT").Output())(t)
+	t.Setenv("GOMODCACHE", filepath.Dir(strings.TrimSpace(string(root))))
+
+	code, out, stderr := runJepsen(t, "overlay")
+	if code != exitFailure || out != "" || !strings.Contains(stderr, "is in the module cache") || !strings.Contains(stderr, "GOTOOLCHAIN=local") {
+		t.Errorf("code %d\n%s%s", code, out, stderr)
 	}
 }

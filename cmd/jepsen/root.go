@@ -79,7 +79,7 @@ Exit codes:
 	}
 	root.SetOut(a.std.out)
 	root.SetErr(a.std.err)
-	root.AddCommand(a.simCommand(), a.replayCommand(), a.buildCommand(), a.checkCommand(), a.reportCommand())
+	root.AddCommand(a.simCommand(), a.replayCommand(), a.buildCommand(), a.overlayCommand(), a.checkCommand(), a.reportCommand())
 	root.AddCommand(a.processCommands()...)
 	return root
 }

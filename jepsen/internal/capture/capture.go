@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -30,11 +31,17 @@ const (
 	EnvReplay = "HENGE_REPLAY"       // the command that replays a run, without the arguments that select it
 )
 
-// How the test binary was built. cmd/jepsen sets these through the linker.
-var (
-	commit    = "unknown"
-	goRuntime = "ordinary"
-)
+// commit identifies the source of the test binary. cmd/jepsen sets it through the linker.
+var commit = "unknown"
+
+// Overlay returns the path of the file from "jepsen overlay" with which the test binary was built, or "" if it has the
+// ordinary runtime. The overlay itself defines the flag.
+func Overlay() string {
+	if marker := flag.Lookup("henge.overlay"); marker != nil {
+		return marker.DefValue
+	}
+	return ""
+}
 
 // PlanOrOverride returns the plan in the file named by HENGE_PLAN, or plan if that variable is unset.
 func PlanOrOverride[Plan any](t *testing.T, plan Plan) Plan {
@@ -79,7 +86,10 @@ func (l *Log) Save(t *testing.T, r evidence.Run) {
 		r.Replay = replay + " " + humanize.ShellCommand(filepath.Join(dir, evidence.PlanFile))
 	}
 
-	facts := map[string]string{"commit": commit, "runtime": goRuntime}
+	facts := map[string]string{"commit": commit, "runtime": "ordinary"}
+	if Overlay() != "" {
+		facts["runtime"] = "patched"
+	}
 	maps.Copy(facts, r.Facts)
 	r.Facts = facts
 

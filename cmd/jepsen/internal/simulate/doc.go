@@ -5,5 +5,6 @@
 // milliseconds, and keeps a seed that crashes or hangs from affecting the others.
 //
 // The binary is built with a few patches to the Go runtime, applied with go build -overlay, so that a seed also
-// determines the order of goroutines within one instant. See runtimePatches.
+// determines the order of goroutines within one instant. See runtimePatches. [Overlay] provides the same patches for
+// an application's own tests.
 package simulate

@@ -70,38 +70,28 @@ func ResolveTest(name string) (test string, err error) {
 	return "", fmt.Errorf("unknown simulation %q", name)
 }
 
-// Build compiles the simulation with the given test function into binary, with a deterministic scheduler. If the
-// toolchain does not allow that, it passes the reason to warn and uses the ordinary scheduler. The path of binary
+// Build compiles the simulation with the given test function into binary, with a deterministic scheduler. If there is
+// no [Overlay] for the toolchain, it passes the reason to warn and uses the ordinary scheduler. The path of binary
 // must be absolute.
-func Build(ctx context.Context, test, binary string, warn func(error)) (err error) {
-	dir, err := os.MkdirTemp("", "jepsen-overlay-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-
+func Build(ctx context.Context, test, binary string, warn func(error)) error {
 	module, err := source.Dir(ctx)
 	if err != nil {
 		return err
 	}
-	overlay, err := writeRuntimeOverlay(ctx, module, dir)
-	if errors.Is(err, errUnsupportedToolchain) {
+
+	overlay, err := Overlay(ctx, module)
+	if err != nil {
 		warn(err)
-	} else if err != nil {
-		return err
 	}
 
-	// Each run records these, because it replays only with the same source and runtime.
+	// Each run records the commit, because it replays only with the same source.
 	stamp := "-ldflags=-X " + capturePackage + ".commit=" + describeCommit(ctx, module)
-	if overlay != "" {
-		stamp += " -X " + capturePackage + ".goRuntime=" + patchedRuntime
-	}
 	return compileTest(ctx, module, packageOf(test), binary, "-overlay="+overlay, stamp)
 }
 
 const (
 	capturePackage = "github.com/hengedb/henge/jepsen/internal/capture"
-	patchedRuntime = "patched"
+	patchedRuntime = "patched" // the fact "runtime" of a run that was built with the overlay
 )
 
 // describeCommit returns the commit of a checkout, or else the name of its directory, which for a downloaded module

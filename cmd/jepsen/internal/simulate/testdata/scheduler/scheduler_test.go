@@ -2,16 +2,25 @@
 package scheduler
 
 import (
+	"flag"
 	"fmt"
 	"hash/fnv"
+	"hash/maphash"
+	oldrand "math/rand"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-var garbage []byte
+var strayMaps = flag.Int("stray-maps", 0, "number of unrelated maps to create, as the first use of a package does")
+
+var (
+	garbage    []byte
+	garbageMap map[int]int
+)
 
 // TestOrder prints a hash of the order of events that the ordinary runtime leaves to chance or to real time.
 func TestOrder(t *testing.T) {
@@ -33,9 +42,14 @@ func TestOrder(t *testing.T) {
 		for id := range 4 {
 			workers.Go(func() {
 				time.Sleep(time.Second) // the timers of all workers expire together
+				for range *strayMaps {
+					garbageMap = make(map[int]int, 100)
+					maphash.MakeSeed()
+				}
 				record(rand.Uint64())
+				record(oldrand.Uint64())
 
-				names := make(map[string]bool)
+				names := make(map[string]bool, 50)
 				for i := range 50 {
 					names[fmt.Sprint(i)] = true
 				}
@@ -65,4 +79,13 @@ func TestOrder(t *testing.T) {
 		workers.Wait()
 		fmt.Printf("order %x\n", order.Sum64())
 	})
+}
+
+// TestAfterBubble ends only if a goroutine is preempted. It then prints the flag that the overlay defines.
+func TestAfterBubble(*testing.T) {
+	var hasRun atomic.Bool
+	go hasRun.Store(true)
+	for !hasRun.Load() {
+	}
+	fmt.Println(flag.Lookup("henge.overlay").DefValue)
 }
