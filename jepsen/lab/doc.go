@@ -62,14 +62,24 @@
 //
 // # Determinism
 //
-// The seed determines the faults, delays and random choices. Go offers no control over the order in which one node's
-// goroutines run within one instant, but that order rarely affects the history: about 99 in 100 seeds replay exactly
-// with GOMAXPROCS=1, and fewer with more CPUs or more requests in flight. The command "jepsen sim" fixes that order too,
-// with a patched runtime.
+// The seed determines the faults, the network's delays and the nodes' random choices. The Go runtime still leaves to
+// chance the order of goroutines within one instant, the order of maps, and math/rand, so a seed that has failed may
+// pass the next time. The command "jepsen overlay" provides a patched runtime in which those repeat too. Add the command
+// to your module once, and then run every test with the patches and one CPU, not only its replay:
+//
+//	go mod edit -tool github.com/hengedb/henge/cmd/jepsen && go mod tidy
+//	go test -cpu 1 -overlay "$(go tool jepsen overlay)"
+//
+// The first such build recompiles every package. A seed replays only with the same source and Go release, and without
+// -race and t.Parallel. Your program must keep no state from one seed to the next. If it draws keys from crypto/rand,
+// as UUIDs are drawn, begin each seed with [testing/cryptotest.SetGlobalRandom]. The [fault tests' README] has the
+// measured rates.
 //
 // # Fault model
 //
 // Generated plans contain only faults that Henge is designed to tolerate, because an anomaly would otherwise not
 // indicate a bug. Synced data survives a crash, and a crashed node restarts with its disk. The exceptions are
 // [DrawForgets] and [DrawChanges], which may each destroy one replica's data.
+//
+// [fault tests' README]: https://github.com/hengedb/henge/blob/main/jepsen/README.md#replaying-a-seed
 package lab

@@ -17,11 +17,12 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
-// sellSeats is the example in docs/go.md.
+// sellSeats is the service of the example in README.md, with the given kind of bucket.
 func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
 	if _, err := l.Node("n1").Process().OpenBucket(t.Context(), "seats", settings); err != nil {
 		t.Fatal(err)
@@ -109,7 +110,7 @@ func runFailing(t *testing.T, pattern string, environ ...string) string {
 // An ordinary bucket sells a seat twice. The failure names the faults, and its replay command fails again.
 func TestSeats_DoubleSaleIsExplained(t *testing.T) {
 	out := runFailing(t, "^TestSeats$")
-	explanation := regexp.MustCompile(`(?s)was sold twice.*seed \d+ failed within .*\ds  \w.*go test -cpu 1 -run '(.*?)'`).FindStringSubmatch(out)
+	explanation := regexp.MustCompile(`(?s)was sold twice.*seed \d+ failed within .*\ds  \w.*go test -cpu 1 [^\n]*-run '(.*?)'`).FindStringSubmatch(out)
 	if explanation == nil || strings.Count(out, "to replay it") != 1 {
 		t.Fatalf("want one explained failure, got:\n%s", out)
 	}
@@ -128,9 +129,14 @@ func TestFailure_ListsManualFaults(t *testing.T) {
 
 	const want = "planted seed 7 failed within 21s of virtual time, with these faults: " +
 		"20.000s split n1 | n2 21.000s heal 21.000s kill n2 21.000s start n2 21.000s reset n1 " +
-		"to replay it, run this in the package's directory: go test -cpu 1 -run '^TestManualFaults$'"
-	if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		"to replay it, run this in the package's directory: go test -cpu 1 "
+	if !strings.Contains(strings.Join(strings.Fields(out), " "), want) || !strings.Contains(out, " -run '^TestManualFaults$'\n") {
 		t.Errorf("got:\n%s\nwant: %s", out, want)
+	}
+
+	// With the ordinary runtime, it also says how to get exact replays.
+	if capture.Overlay() == "" && !strings.Contains(out, "go tool jepsen overlay") {
+		t.Errorf("the failure does not mention the overlay:\n%s", out)
 	}
 
 	run := must.Get(evidence.Load(filepath.Join(dir, "TestManualFaults-7")))(t)

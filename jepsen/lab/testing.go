@@ -1,9 +1,12 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/internal/capture"
@@ -98,7 +102,8 @@ func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *captur
 	faults := l.Net.faultLog.since(l.openedAt)
 	printed := selectFaults(faults)
 	omitted := len(faults) - len(printed)
-	replay := replayCommand(t.Name())
+	build, _ := debug.ReadBuildInfo()
+	replay, isExact := replayCommand(t.Name(), capture.Overlay(), runtime.GOMAXPROCS(0), cmp.Or(build, new(debug.BuildInfo)).Settings)
 
 	var text strings.Builder
 	fmt.Fprintf(&text, "seed %d failed within %v of virtual time, with these faults:\n", l.opts.Seed, ended.Round(time.Millisecond))
@@ -112,6 +117,9 @@ func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *captur
 		fmt.Fprintf(&text, "  %8.3fs  %s\n", f.From.Seconds(), f.Text)
 	}
 	fmt.Fprintf(&text, "to replay it, run this in the package's directory: %s\n", replay)
+	if !isExact {
+		text.WriteString(inexactReplayHint)
+	}
 	if _, err := t.Output().Write([]byte(text.String())); err != nil {
 		t.Errorf("explain the failure: %v", err)
 	}
@@ -122,12 +130,28 @@ func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *captur
 	}
 }
 
-// replayCommand returns the command that runs only the named test. It uses one CPU, with which a seed almost always
-// produces the same run.
-func replayCommand(test string) string {
-	levels := strings.Split(regexp.QuoteMeta(test), "/")
-	pattern := "^" + strings.Join(levels, "$/^") + "$"
-	return fmt.Sprintf("go test -cpu 1 -run '%s'", strings.ReplaceAll(pattern, "'", "."))
+const inexactReplayHint = `the replay can differ from this run; for exact replays, always run: go test -cpu 1 -overlay "$(go tool jepsen overlay)"
+(without -race; "go doc github.com/hengedb/henge/jepsen/lab" has the setup, under Determinism)
+`
+
+// replayCommand returns the command that runs only the named test, built as it is now. isExact reports whether the seed
+// has determined the order of goroutines. If not, one CPU still makes the same run more likely.
+func replayCommand(test, overlay string, cpus int, settings []debug.BuildSetting) (command string, isExact bool) {
+	words := []string{"go", "test", "-cpu", "1"}
+	if overlay != "" {
+		words = append(words, "-overlay", overlay)
+	}
+	for _, s := range settings {
+		if s.Key == "-tags" || s.Key == "-race" {
+			words = append(words, s.Key+"="+s.Value)
+		}
+	}
+
+	// The race detector shuffles the run queue.
+	isExact = overlay != "" && cpus == 1 && !slices.Contains(words, "-race=true")
+
+	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^") + "$"
+	return humanize.ShellCommand(append(words, "-run", pattern)...), isExact
 }
 
 // faultLog records every fault and every end of one, whether a Plan or the test itself has caused it.
