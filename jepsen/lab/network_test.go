@@ -62,6 +62,25 @@ func expectNoData(t *testing.T, c net.Conn, d time.Duration) {
 	must.Do(t, c.SetReadDeadline(time.Time{}))
 }
 
+// The latency of a connection depends on the path of its first HTTP request, but not on random values in the rest.
+func TestNetwork_LatencyIgnoresHTTPHeaders(t *testing.T) {
+	latency := func(path, id string) (d time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			_, _, _, connA, connB := connectHosts(t)
+			request := fmt.Sprintf("PUT %s HTTP/1.1\r\nIdempotency-Key: %s\r\n\r\n%s", path, id, id)
+			started := time.Now()
+			mustWrite(t, connA, request)
+			expectRead(t, connB, request)
+			d = time.Since(started)
+		})
+		return d
+	}
+
+	if first, again, other := latency("/a", "1"), latency("/a", "2"), latency("/b", "1"); first != again || first == other {
+		t.Errorf("two requests for one path took %v and %v, and one for another path %v", first, again, other)
+	}
+}
+
 func TestNetwork_DeliversInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, _, connA, connB := connectHosts(t)
