@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -54,17 +53,12 @@ func Lock(ctx context.Context, b Bucket, name string, o LockOptions) (*Lease, er
 		} else if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if clock.Sleep(ctx, clock.System{}, jitter(delay)) != nil {
+
+		// Wait for a quarter to all of delay, so that waiters do not poll together.
+		if clock.Sleep(ctx, clock.System{}, delay/4+jitter(delay-delay/4, "")) != nil {
 			return nil, fmt.Errorf("%w: %w", ctx.Err(), last)
 		}
 	}
-}
-
-// jitter returns a quarter to all of delay, so that waiters do not poll together. The time is its only source of
-// randomness, so that a simulation replays.
-func jitter(delay time.Duration) time.Duration {
-	random := mathrand.New(mathrand.NewPCG(uint64(time.Now().UnixNano()), 0))
-	return delay/4 + time.Duration(random.Int64N(int64(delay-delay/4)))
 }
 
 // IsLock reports whether v is the value of a lock's key. A program that loads old data must not overwrite such a key,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"time"
 
@@ -63,7 +64,7 @@ func Retry(ctx context.Context, o request.WriteOptions, write func(request.Write
 		}
 
 		fault, _ := request.FaultOf(err)
-		if ctxErr := clock.Sleep(ctx, clock.System{}, max(fault.After, delay/2)+rand.N(delay/2)); ctxErr != nil {
+		if ctxErr := clock.Sleep(ctx, clock.System{}, max(fault.After, delay/2)+jitter(delay/2, o.OpID)); ctxErr != nil {
 			return receipt, fmt.Errorf("%w; stopped retrying: %w", err, ctx.Err())
 		}
 		if mayBeStored {
@@ -81,6 +82,13 @@ func Put(ctx context.Context, b Bucket, key string, value []byte, o request.Writ
 // Delete is b.Delete, with transient failures retried as by [Retry].
 func Delete(ctx context.Context, b Bucket, key string, o request.WriteOptions) (request.Receipt, error) {
 	return Retry(ctx, o, func(o request.WriteOptions) (request.Receipt, error) { return b.Delete(ctx, key, o) })
+}
+
+// jitter returns a random duration below limit. The time is its source of randomness, so that a simulation replays, and
+// salt separates the callers of one instant.
+func jitter(limit time.Duration, salt string) time.Duration {
+	source := rand.NewPCG(uint64(time.Now().UnixNano()), uint64(crc32.ChecksumIEEE([]byte(salt))))
+	return time.Duration(rand.New(source).Int64N(int64(limit)))
 }
 
 // isTransient is like request.Retryable, but includes a client's failure to reach any node, and excludes a node or

@@ -58,6 +58,27 @@ func TestRetry_Outcomes(t *testing.T) {
 	}
 }
 
+// In virtual time, a write is retried at the same instant in every run, but not together with another write.
+func TestRetry_JitterReplays(t *testing.T) {
+	retryDelay := func(opID string) (delay time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			must.Get(kv.Retry(t.Context(), henge.WriteOptions{OpID: opID}, func(henge.WriteOptions) (henge.Receipt, error) {
+				delay = time.Since(began)
+				if delay == 0 {
+					return henge.Receipt{}, henge.ErrTimeout
+				}
+				return henge.Receipt{}, nil
+			}))(t)
+		})
+		return delay
+	}
+
+	if first, again, other := retryDelay("a"), retryDelay("a"), retryDelay("b"); first != again || first == other {
+		t.Errorf("a write was retried after %v and after %v, and another after %v", first, again, other)
+	}
+}
+
 // Retry ends without a deadline too, and sends an overloaded node at most one attempt a second.
 func TestRetry_GivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -244,7 +243,8 @@ func (u Unique[T]) Update(ctx context.Context, key string, change func(record T,
 		}
 
 		// The first attempt does not wait. A later one has lost to a rival, which needs time to finish.
-		if err := clock.Sleep(ctx, clock.System{}, rand.N(1+time.Duration(attempt)*claimBackoffStep)); err != nil {
+		backoff := jitter(1+time.Duration(attempt)*claimBackoffStep, fmt.Sprint(key, result.wanted))
+		if err := clock.Sleep(ctx, clock.System{}, backoff); err != nil {
 			return fmt.Errorf("update %q: %w", key, err)
 		}
 

@@ -213,6 +213,29 @@ func TestUnique_AgreeingRivalsKeepIntent(t *testing.T) {
 	})
 }
 
+// In virtual time, a caller that has lost to a rival waits equally long in every run, but not as long as another record's.
+func TestUnique_BackoffReplays(t *testing.T) {
+	backoff := func(key string) (waited time.Duration) {
+		withNamedAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
+			time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
+			began := time.Now()
+
+			// Just before the first claim, a rival replaces the caller's intent.
+			stepped := accounts
+			stepped.Claims = steppedBucket{accounts.Claims, sync.OnceFunc(func() {
+				must.Do(t, accounts.Update(t.Context(), key, replaceWith(accountWith("y"))))
+			})}
+			must.Do(t, stepped.Update(t.Context(), key, replaceWith(accountWith("x"))))
+			waited = time.Since(began)
+		})
+		return waited
+	}
+
+	if first, again, other := backoff("a"), backoff("a"), backoff("b"); first != again || first == other {
+		t.Errorf("a record's update took %v and %v, and another's %v", first, again, other)
+	}
+}
+
 // Of many callers that create the same record at once, one succeeds, and all others soon learn that it exists.
 func TestUnique_BurstOnOneKey(t *testing.T) {
 	withNamedAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
