@@ -2,6 +2,7 @@ package runbooks
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 const repositoryRoot = "../../.."
@@ -32,7 +34,7 @@ var snippets = map[string]struct{ page, pattern string }{
 	"add secret":      {"security", `>> /etc/henge/secret`},
 	"swap secrets":    {"security", `sed -i '1`},
 	"remove secret":   {"security", `sed -i 2d`},
-	"hold level":      {"upgrade", `set hold_level=[1-9]`},
+	"hold level":      {"upgrade", `set hold_level=LEVEL`},
 	"release level":   {"upgrade", `set hold_level=0`},
 	"back up":         {"backup-s3", `^henge backup s3://backups/shop`},
 	"verify backup":   {"backup", `^henge backup verify DIR$`},
@@ -45,7 +47,7 @@ var (
 	consoleLine = regexp.MustCompile(`(?m)^ *\$ ((?:.*\\\n)*.*)`)
 
 	// substitutions moves the example addresses into the subnet of package tap, and fills in the placeholders.
-	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop")
+	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop", "=LEVEL", fmt.Sprint("=", ring.Level))
 )
 
 func readPage(t *testing.T, name string) string {
