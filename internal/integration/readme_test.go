@@ -23,17 +23,23 @@ type readmeExamples struct {
 	options  string     // replaces its call of Open
 	query    string     // follows its Println
 	replicas [][]string // the arguments of each replica
+	labTest  string     // a whole test file
+	failure  string     // an excerpt of its output
 }
 
 func readReadme(t *testing.T) readmeExamples {
 	t.Helper()
 	readme := string(must.Get(os.ReadFile("../../README.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readme, -1)
-	if len(blocks) != 3 {
-		t.Fatalf("README.md has %d Go examples, but this file tests 3", len(blocks))
+	if len(blocks) != 4 {
+		t.Fatalf("README.md has %d Go examples, but this file tests 4", len(blocks))
+	}
+	failure := regexp.MustCompile("(?s)```\n(--- FAIL.*?)\n```").FindStringSubmatch(readme)
+	if failure == nil {
+		t.Fatal("README.md shows no failure of a test")
 	}
 
-	examples := readmeExamples{program: blocks[0][1], options: blocks[1][1], query: blocks[2][1]}
+	examples := readmeExamples{program: blocks[0][1], options: blocks[1][1], query: blocks[2][1], labTest: blocks[3][1], failure: failure[1]}
 	for _, command := range regexp.MustCompile(`(?m)^go run \. (n\d .*)$`).FindAllStringSubmatch(readme, -1) {
 		examples.replicas = append(examples.replicas, strings.Fields(command[1]))
 	}
@@ -126,6 +132,58 @@ func TestReadme_EmbeddedCluster(t *testing.T) {
 	if apples := start(0).readApples(t); apples != 4 {
 		t.Errorf("the restarted replica counts %d apples, want 4", apples)
 	}
+}
+
+// README's test in the lab fails as shown when its replay command is run, and the same seed passes in a linearizable bucket.
+func TestReadme_LabTest(t *testing.T) {
+	must.SkipUnlessLong(t)
+	examples, dir := readReadme(t), t.TempDir()
+
+	corrected := strings.NewReplacer("TestSeats", "TestCorrected", "BucketSettings{}", "BucketSettings{Linearizable: true}").Replace(examples.labTest)
+	seatsFile, correctedFile := filepath.Join(dir, "seats_test.go"), filepath.Join(dir, "corrected_test.go")
+	must.Do(t, os.WriteFile(seatsFile, []byte(examples.labTest), 0o600))
+	must.Do(t, os.WriteFile(correctedFile, []byte(corrected), 0o600))
+	executable := filepath.Join(dir, "seats.exe")
+	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", executable, seatsFile, correctedFile).CombinedOutput(); err != nil {
+		t.Fatalf("go test -c: %v\n%s", err, out)
+	}
+
+	run := func(pattern string) (string, error) {
+		test := exec.CommandContext(t.Context(), executable, "-test.cpu=1", "-test.run="+pattern)
+		test.Env = []string{"TMPDIR=" + dir} // the variables that select Henge's own seeds must not reach it
+		out, err := test.CombinedOutput()
+		return string(out), err
+	}
+	_, pattern, _ := strings.Cut(examples.failure, "-run ")
+	pattern = strings.Trim(pattern, "'")
+	if out, err := run(pattern); err == nil || !excerptPattern(examples.failure).MatchString(out) {
+		t.Errorf("the test ended with %v and printed:\n%s\nbut README shows:\n%s", err, out, examples.failure)
+	}
+	if out, err := run(strings.Replace(pattern, "TestSeats", "TestCorrected", 1)); err != nil || out != "PASS\n" {
+		t.Errorf("with a linearizable bucket, the test ended with %v:\n%s", err, out)
+	}
+}
+
+// excerptPattern matches an output that has the lines of the excerpt in order. It accepts any virtual times, because
+// they shift whenever a message between nodes changes. It omits the overlay, with which a build would take minutes.
+func excerptPattern(excerpt string) *regexp.Regexp {
+	const seconds = `^[0-9.]+s$`
+
+	var pattern strings.Builder
+	for line := range strings.Lines(strings.Replace(excerpt, "-overlay ...", "...", 1)) {
+		for word := range strings.FieldsSeq(line) {
+			switch {
+			case word == "...":
+				pattern.WriteString(`.*?`)
+			case regexp.MustCompile(seconds).MatchString(word):
+				pattern.WriteString(`\S+s\s+`)
+			default:
+				pattern.WriteString(regexp.QuoteMeta(word) + `\s+`)
+			}
+		}
+		pattern.WriteString(`(?s:.*?)`)
+	}
+	return regexp.MustCompile(pattern.String())
 }
 
 // readmeReplica is a running process of the program that replicaProgram returns.
