@@ -9,7 +9,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// This file keeps the items of each key in order when some of them fail and are sent again.
+// This file sends the requests of a batch, and keeps the items of each key in order when some of them are sent again.
 
 // sendParts sends the requests for one node in order. A node lets no item overtake an undecided write of its own request,
 // and sendParts extends that rule to the later requests.
@@ -36,63 +36,54 @@ func (b *Bucket) sendParts(ctx context.Context, items []request.Item, parts [][]
 	}
 }
 
-// awaitResends returns the items of the request op that are to be sent again, once they may be.
-func (b *Bucket) awaitResends(ctx context.Context, op *operation, items []request.Item, part []int, results []request.BatchResult) []int {
-	hasExpired := func(i int) bool {
-		return errors.Is(results[i].Err, request.ErrAttemptExpired) && !isCallError(results[i].Err)
+// sendBatch sends a subset of the items, given by their indexes, as one request, and stores their results. It resends the
+// items that nextResend selects.
+func (b *Bucket) sendBatch(ctx context.Context, items []request.Item, part []int, o request.BatchOptions, results []request.BatchResult) {
+	// An item that cannot be encoded fails alone, and is left out of the request.
+	lines := make(map[int][]byte, len(part))
+	for _, i := range part {
+		lines[i], results[i].Err = b.encodeItem(items[i])
+		o.RetryAge = max(o.RetryAge, items[i].Write.RetryAge)
 	}
-	isRetryable := func(i int) bool {
-		err := results[i].Err
-		if err == nil || isCallError(err) {
-			return false
+	part = slices.DeleteFunc(part, func(i int) bool { return results[i].Err != nil })
+
+	previous := &operation{firstSent: time.Now().Add(-o.RetryAge)}
+	for round := 0; len(part) > 0 && round <= maxExpiries; round++ {
+		var body []byte
+		for _, i := range part {
+			body = append(body, lines[i]...)
 		}
-		maySucceed := request.Retryable(err) || items[i].Get != "" && op.plan.mayReachReplica(err, b.replicasOf(&items[i]))
-		return maySucceed && !isReadBeforeWrite(items, part, results, i)
-	}
-	expired := selectResends(items, part, hasExpired)
-	failed := selectResends(items, part, isRetryable)
+		op := b.newBatchOp(items[part[0]].Key(), body, o, previous)
+		b.runBatchOp(ctx, op, items, part, results)
 
-	// Any other write may have a copy that can be applied until the request's deadline. The wait for that grows with each
-	// request, and so also serves as the backoff. The first resend to another node needs no other.
-	var delay time.Duration
-	if slices.ContainsFunc(failed, func(i int) bool { return items[i].Get == "" }) {
-		delay = op.liveUntil - b.c.now()
-	}
-	isFailover := !op.isResend && op.plan.hasUntried() && mayBeCutOff(len(part), failed, results)
-	if !isFailover {
-		delay = max(delay, op.hedgeDelay)
-	}
-	canWait := b.c.maxAttempts > 1 && time.Until(op.end) > max(delay, 0)+op.hedgeDelay
-	if len(failed) == len(expired) || !canWait {
-		return expired
-	}
-	if b.c.sleep(ctx, delay) != nil {
-		return nil // the items keep their own errors
-	}
-	return failed
-}
-
-// isReadBeforeWrite reports whether item i is a get whose resend could observe a later write of the same request.
-func isReadBeforeWrite(items []request.Item, part []int, results []request.BatchResult, i int) bool {
-	key := items[i].Get
-	return key != "" && slices.ContainsFunc(part, func(j int) bool { return j > i && items[j].Key() == key && mayBeStored(&items[j], results[j].Err) })
-}
-
-// mayBeStored reports whether an item with the given result is a write that has, or may have, taken effect.
-func mayBeStored(item *request.Item, err error) bool {
-	return item.Get == "" && request.OutcomeOf(err) != request.None
-}
-
-// selectResends returns each key's items from the first one that has failed. Nodes up to version 0.6 go on after a failed
-// item, and skip its retry only if that comes with the later ones.
-func selectResends(items []request.Item, part []int, hasFailed func(i int) bool) []int {
-	failedKeys := make(map[string]bool)
-	return slices.DeleteFunc(slices.Clone(part), func(i int) bool {
-		if hasFailed(i) {
-			failedKeys[items[i].Key()] = true
+		op.ambiguous = op.ambiguous || previous.ambiguous
+		if op.ambiguous {
+			markAmbiguous(items, part, results)
 		}
-		return !failedKeys[items[i].Key()]
-	})
+
+		next := nextResend(&batchRound{
+			bucket: b.name, items: items, part: part, results: results,
+			plan: &op.plan, topo: b.c.topo.Load(), isResend: op.isResend, allowsRetries: b.c.maxAttempts > 1,
+			hedgeDelay: op.hedgeDelay, lifetimeLeft: op.liveUntil - b.c.now(), timeLeft: time.Until(op.end),
+		})
+		if len(next.part) == 0 || next.isRetry && b.c.sleep(ctx, next.delay) != nil {
+			return // the items keep their own errors
+		}
+
+		// The next request inherits the state of this one. It has no responder if it has failed as a whole.
+		part = next.part
+		op.ambiguous = op.ambiguous || slices.ContainsFunc(part, func(i int) bool { return mayBeStored(&items[i], results[i].Err) })
+		if next.extendsLifetime {
+			op.minLifetime = lifetimeGrowth * max(op.minLifetime, op.hedgeDelay)
+		}
+		if op.responder != nil && next.changesNode {
+			op.plan.recordUnreached(b.c.topo.Load().replicasOf(b.name, items[part[0]].Key()))
+			b.c.startCheck(op.responder)
+		} else if op.responder != nil {
+			op.plan.recordBusy(op.responder)
+		}
+		previous = op
+	}
 }
 
 // isCallError reports whether err is that of a whole request, which has had its retries.

@@ -67,13 +67,13 @@ func (f *feedReader) run(ctx context.Context) error {
 		}
 
 		if f.hasLine {
-			responses.plan.recordProgress(responses.node)
+			responses.recordProgress()
 		}
 		err = responses.awaitReconnect(ctx, cmp.Or(err, errStreamTruncated))
 
 		// A feed that has never connected gives up. One that has starts over.
 		if f.connected && isTransient(err) {
-			responses.plan = nodePlan{}
+			responses.startOver()
 			err = f.b.c.sleep(ctx, f.b.c.jitter(feedRestartDelay))
 		}
 		if err != nil {

@@ -136,12 +136,6 @@ func (p *nodePlan) recordUnreached(replicas []*node) {
 	}
 }
 
-// recordProgress forgets the failures of a stream that has since received data from n.
-func (p *nodePlan) recordProgress(n *node) {
-	*p = nodePlan{topo: p.topo, replicas: p.replicas, offset: p.offset}
-	p.markTried(n)
-}
-
 // canFailOver reports whether the next attempt needs no backoff, because an untried node remains that may not have the
 // same error.
 func (p *nodePlan) canFailOver(last error) bool {
