@@ -1,4 +1,5 @@
-// Package singlefault tests, in virtual time, the promise of docs/consistency.md that one faulty node costs no call.
+// Package singlefault tests, in virtual time, the promise of docs/consistency.md that calls keep succeeding while one
+// node is faulty.
 //
 // The table has a cell for each call, kind of bucket, route and deadline. A seed selects one fault and one cluster
 // size, draws the faulty node and the instant, and makes the calls of all cells before, during and after the fault.
