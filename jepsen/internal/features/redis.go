@@ -2,9 +2,12 @@ package features
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +29,15 @@ var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPreconditi
 type replyError string
 
 func (e replyError) Error() string { return string(e) }
+
+// socketTimeout returns err if the connection's deadline has passed, and otherwise nil. Unlike the error reply to an earlier
+// command, that error also applies to the later ones.
+func socketTimeout(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil
+}
 
 // useRedis prepares the session for Redis commands, which have no options and go to the session's node.
 func (c *session) useRedis(bucket string) {
@@ -77,7 +89,7 @@ func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) 
 
 	replies := bufio.NewReader(conn)
 	if _, err := readReply(replies); err != nil {
-		return fmt.Errorf("AUTH: %w", replyError(err.Error())) // err says nothing about the outcome of the command
+		return cmp.Or(socketTimeout(err), fmt.Errorf("AUTH: %w", replyError(err.Error()))) // err says nothing about the outcome of the command
 	}
 	return read(replies)
 }
@@ -259,7 +271,7 @@ func (c *session) sendCommands(commands [][]string, ops []*model.Operation, skip
 	err := c.pipeline(commands, func(r *bufio.Reader) error {
 		for range skipped {
 			if _, err := readReply(r); err != nil {
-				return fmt.Errorf("%s: %v", commands[0][0], err) //nolint:errorlint // other commands than the failed one may have been applied
+				return cmp.Or(socketTimeout(err), fmt.Errorf("%s: %v", commands[0][0], err)) //nolint:errorlint // other commands than the failed one may have been applied
 			}
 		}
 

@@ -10,6 +10,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -139,6 +140,8 @@ func (c *session) finish(o *model.Operation, err error) {
 	o.Code, o.Detail = request.CodeOf(err), err.Error()
 	if errors.Is(err, errNodeDied) {
 		o.Code = "died"
+	} else if errors.Is(err, os.ErrDeadlineExceeded) {
+		o.Code = model.CodeSocketTimeout
 	}
 	if quorumErr, ok := errors.AsType[*henge.QuorumError](err); ok {
 		o.Replicas = quorumErr.Replicas

@@ -77,7 +77,7 @@ func (k *keyHistory) countWrites(during *Operation) (count int) {
 }
 
 // mayBeReordered reports whether o is one of several items for its key in a batch that may have run twice. The second run
-// reports a conflict if it cannot tell that they have taken effect in their order.
+// reports a conflict unless it can verify that the first run applied those items in order.
 func (k *keyHistory) mayBeReordered(o *Operation) bool {
 	mayHaveRunTwice := o.Attempts > 1 || o.IsReplayed || o.Node == AnyNode
 	return mayHaveRunTwice && slices.ContainsFunc(k.all, func(item *Operation) bool {

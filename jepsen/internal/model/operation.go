@@ -15,6 +15,9 @@ const Never = history.Never
 // AnyNode is the node of a request whose client chooses the nodes itself.
 const AnyNode = "client"
 
+// CodeSocketTimeout is the Code of an operation whose client has given up on a connection at its deadline.
+const CodeSocketTimeout = "socket_timeout"
+
 // Version is one value of a key, as a read returned it.
 type Version struct {
 	ID       string        // of the write

@@ -30,6 +30,17 @@ func TestGrace_WrongClock(t *testing.T) {
 	}
 }
 
+// Only a pipeline whose client has hung up may be applied after it has ended.
+func TestLatestArrival_SocketTimeout(t *testing.T) {
+	for code, wantsLater := range map[string]bool{CodeSocketTimeout: true, "internal": false} {
+		set := &Operation{Began: seconds(100), Ended: seconds(103), EarlierCommands: 2, Code: code}
+		m := New(&Recorder{}, Options{Views: fiveViews(nil, nil)})
+		if got := m.latestArrival(set); (got > set.Ended) != wantsLater {
+			t.Errorf("code %s: a command that ended at %v may arrive until %v", code, set.Ended, got)
+		}
+	}
+}
+
 // A copy may only lack elements, and only if a clock has been beyond the time of the final read.
 func TestCopies_ElementsExpireAgain(t *testing.T) {
 	for name, tc := range map[string]struct {
