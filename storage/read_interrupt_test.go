@@ -27,7 +27,10 @@ func withStalledReads(t *testing.T, f func(t *testing.T, s *Store)) {
 		resume := make(chan struct{})
 		fs.inject(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
-				<-resume
+				select {
+				case <-resume:
+				case <-time.After(time.Minute): // so that a read that is not interrupted fails its test instead of hanging
+				}
 			}
 			return nil
 		})
