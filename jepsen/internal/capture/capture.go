@@ -99,7 +99,7 @@ func (l *Log) Save(t *testing.T, r evidence.Run) {
 	}
 	r.Logs = splitByNode(l.lines.Bytes())
 	must.Do(t, evidence.Save(dir, r))
-	t.Logf("saved the history and the logs; for a report, run: go run ./cmd/jepsen report %s", dir)
+	t.Logf("saved the history and the logs; for a report, run: jepsen report %s", dir)
 }
 
 // relativeTime logs times relative to the start of the run, as in the history. A synctest bubble starts at 2000-01-01.
