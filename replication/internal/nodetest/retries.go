@@ -21,8 +21,11 @@ func (n *Node) ForgetKey(t *testing.T, key storage.Key) {
 	Settle()
 }
 
-// RetriedValue is the value of PutRetried, and LaterValue is the one that Overwrite leaves.
-const RetriedValue, LaterValue = `{"x":1}`, `{"later":1}`
+// The values that the tests of retries write.
+const (
+	RetriedValue = `{"x":1}`     // by PutRetried
+	LaterValue   = `{"later":1}` // last, by Overwrite
+)
 
 // The options of two attempts of one write.
 var (

@@ -58,7 +58,7 @@ func TestLargeValue_ConcurrentPuts(t *testing.T) {
 		if timeouts := p[0].Counters.Silent.Load(); timeouts > 0 {
 			t.Errorf("%d replica timeouts", timeouts)
 		}
-		if left := p[0].Dispatcher.LargePutBytes.Load(); left != 0 {
+		if left := p[0].LargePutBytes.Load(); left != 0 {
 			t.Errorf("%d bytes are still counted as in flight", left)
 		}
 	})
