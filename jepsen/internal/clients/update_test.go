@@ -51,7 +51,7 @@ func TestUpdates_ContendedRead(t *testing.T) {
 
 			age, err := strconv.ParseInt(r.Header.Get("Update-Age"), 10, 64)
 			if want := max(1, reads.Load()*holdMillis); err != nil || age < want {
-				t.Errorf("the read has the age %d (%v), want at least %d", age, err, want)
+				t.Errorf("the read of %s has the age %d (%v), want at least %d", r.URL, age, err, want)
 			}
 			time.Sleep(holdMillis * time.Millisecond)
 			reads.Add(1)
