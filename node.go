@@ -188,7 +188,8 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	nonce := replication.NewStartNonce(n.opts.Seams.Clock.Now(), n.rand())
 	var err error
 	n.store, err = storage.Open(dir, storage.Options{
-		FS: n.opts.Seams.FS, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.opts.Logger, CacheBytes: n.opts.CacheBytes, GrowCache: n.opts.GrowCache,
+		FS: n.opts.Seams.FS, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.opts.Logger,
+		CacheBytes: n.opts.CacheBytes, GrowCache: n.opts.GrowCache, MemTableBytes: n.opts.MemTableBytes,
 	})
 	if errors.Is(err, storage.ErrFailed) {
 		return fmt.Errorf("%w: %w", ErrStoreFailed, err)

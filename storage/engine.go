@@ -66,9 +66,7 @@ func (e *engine) openDir() (err error) {
 
 // open opens Pebble on top of disk.ErrorFS.
 func (e *engine) open(events *pebble.EventListener) error {
-	if limit := e.memTableLimit(); e.opts.MemTableBytes > limit {
-		e.opts.setMemTableBytes(limit)
-	}
+	e.opts.setMemTableBytes(min(e.opts.MemTableBytes, e.memTableLimit()))
 	e.fs = disk.NewErrorFS(e.directory, e.space, e.fault, e.log, e.opts.Clock, e.pacing(), e.closing)
 	e.cache = pebble.NewCache(blockCacheBytes(e.opts.CacheBytes) + steadyMemTables*e.opts.MemTableBytes) // Pebble charges memtables to the block cache
 	o := e.pebbleOptions()

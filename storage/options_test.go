@@ -8,16 +8,17 @@ import (
 
 // Memtables follow the cache size, and differ between stores so that replicas flush at different times.
 func TestOptions_DefaultMemTable(t *testing.T) {
-	for cache, largest := range map[int64]int64{1: 256 << 10, 16 << 20: 4 << 20, 96 << 20: 16 << 20, 512 << 20: 64 << 20, 64 << 30: 128 << 20} {
+	for cache, largest := range map[int64]int64{1: 256 << 10, 16 << 20: 4 << 20, 32 << 20: 8 << 20, 96 << 20: 16 << 20, 512 << 20: 64 << 20, 64 << 30: 128 << 20} {
 		sizes := map[int64]bool{}
 		for seed := range uint64(20) {
 			o := Options{CacheBytes: cache, Rand: func() uint64 { return splitMix64(seed) }}
 			o.ensureDefaults()
+			o.setMemTableBytes(o.MemTableBytes)
 			if sizes[o.MemTableBytes] = true; o.MemTableBytes > largest || o.MemTableBytes < largest*7/8 {
 				t.Errorf("cache of %d bytes: memtable of %d, want up to an eighth below %d", cache, o.MemTableBytes, largest)
 			}
 		}
-		if staggered := len(sizes) > 10; staggered != (largest >= DefaultMemTableBytes) {
+		if staggered := len(sizes) > 10; staggered != (largest >= 8<<20) {
 			t.Errorf("cache of %d bytes: %d different memtable sizes in 20 stores", cache, len(sizes))
 		}
 	}
@@ -29,9 +30,9 @@ func TestOptions_ScaleWithDisk(t *testing.T) {
 	for total, want := range map[uint64]sizes{
 		1 << 20:   {256 << 10, 5, 64 << 10, 256 << 10},
 		512 << 20: {4 << 20, 5, 1 << 20, 4 << 20},
-		1 << 40:   {8 << 20, 6, 4 << 20, 128 << 20},
+		1 << 40:   {6 << 20, 6, 4 << 20, 128 << 20},
 	} {
-		s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: 32 << 20, Space: func(string) (uint64, uint64, error) { return total, total, nil }})
+		s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: 24 << 20, Space: func(string) (uint64, uint64, error) { return total, total, nil }})
 		o := s.engine.pebbleOptions()
 		if got := (sizes{s.engine.opts.MemTableBytes, int64(o.MemTableStopWritesThreshold), o.TargetFileSizes[0], o.MaxManifestFileSize}); got != want {
 			t.Errorf("disk of %d bytes: got %+v, want %+v", total, got, want)

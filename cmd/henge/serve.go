@@ -195,6 +195,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 	opts.Logger = logger
 	opts.Version = readBuildInfo().Version
 	opts.CacheBytes = process.CacheBudget(f.memory * mib)
+	opts.MemTableBytes = process.MemTableBudget(f.memory * mib)
 	opts.MaxBodies = process.BodyBudget(f.memory * mib)
 	opts.GrowCache = process.LimitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
 	if opts.GrowCache {

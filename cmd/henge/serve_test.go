@@ -386,19 +386,32 @@ func TestServe_LogReaderExits(t *testing.T) {
 	}
 }
 
-// --memory-mib sets Go's soft memory limit.
+// --memory-mib sets Go's soft memory limit, and the size of the memtables.
 func TestServe_SetsMemoryLimit(t *testing.T) {
 	must.SkipUnlessLong(t)
 	const memory = 256
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64)) // start without a limit, like a new process
 	in, parent := io.Pipe()
-	logs, done := startServe(t.Context(), in, append(loopbackFlags(t.TempDir()), "--init", "--stop-at-eof", "--memory-mib", fmt.Sprint(memory))...)
+	dir := t.TempDir()
+	logs, done := startServe(t.Context(), in, append(loopbackFlags(dir), "--init", "--stop-at-eof", "--memory-mib", fmt.Sprint(memory))...)
 	shown := httpGet(t, "http://"+waitForLog(t, logs, "node is ready", "http")+"/metrics")
 	_, after, found := strings.Cut(shown, "\ngo_gc_gomemlimit_bytes ")
 	var limit float64
 	if _, err := fmt.Sscan(after, &limit); !found || err != nil || limit >= memory*mib || limit < memory*mib/4 {
 		t.Errorf("budget %d MiB: heap limit %.0f MiB (%v)", memory, limit/mib, err)
 	}
+
+	// Pebble records its options in the data directory. For this budget's cache, the store's own default is at most 8 MiB.
+	files := must.Get(filepath.Glob(filepath.Join(dir, "db", "OPTIONS-*")))(t)
+	if len(files) != 1 {
+		t.Fatalf("Pebble's options files: %q, want one", files)
+	}
+	_, after, _ = strings.Cut(string(must.Get(os.ReadFile(files[0]))(t)), "mem_table_size=")
+	var memTable int
+	if _, err := fmt.Sscan(after, &memTable); err != nil || memTable < 9*mib || memTable > 11*mib {
+		t.Errorf("budget %d MiB: memtable of %d bytes, want 9 to 11 MiB (%v)", memory, memTable, err)
+	}
+
 	if err := parent.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -103,6 +103,7 @@ func TestOptions_Invalid(t *testing.T) {
 		"seeds without an address":      {henge.Options{Join: []string{"x:1"}}, "address"},
 		"negative MaxInFlight":          {henge.Options{MaxInFlight: -1}, "MaxInFlight"},
 		"negative CacheBytes":           {henge.Options{CacheBytes: -1}, "CacheBytes"},
+		"a memtable in MiB, not bytes":  {henge.Options{MemTableBytes: 64}, "MemTableBytes"},
 		"a name that is too long":       {henge.Options{Name: strings.Repeat("n", 600)}, "name"},
 		"a zone that is too long":       {henge.Options{Zone: strings.Repeat("z", 600)}, "zone"},
 	} {

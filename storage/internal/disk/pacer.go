@@ -115,16 +115,22 @@ func (p *compactionPacer) pauseAfterFreeing(bytes int64, now time.Time) time.Dur
 	return time.Duration(float64(bytes) / (removeRateFactor * s.rate) * (1 - s.urgency) * float64(time.Second))
 }
 
+// L0CompactionSublevels is the number of sublevels at which Pebble compacts L0. It trades read amplification for write
+// amplification: with data of 120 memtables, six write about a tenth less than four.
+const L0CompactionSublevels = 6
+
 // Thresholds for four measures of Pebble's flush and compaction backlog. Throttling is gradually relaxed above the
 // first value of each pair and is off from the second, well before writes stall or reads suffer.
 const (
-	lowMemtables, highMemtables = 2, 3  // normally one is mutable and one is being flushed
-	lowSublevels, highSublevels = 5, 10 // compactions out of L0 start at 4
+	lowMemtables, highMemtables = 2, 3 // normally one is mutable and one is being flushed
+	lowSublevels, highSublevels = L0CompactionSublevels + 1, 2 * L0CompactionSublevels
 	// The debt is in memtables, for each level that data passes through on its way to the last. Pebble's estimate
 	// includes the cost of moving all of L0 through every level, so a fixed threshold would disable pacing in a large
 	// store.
-	lowDebt, highDebt         = 24, 48
-	lowObsolete, highObsolete = 8, 16 // sstables that await deletion, in memtables
+	lowDebt, highDebt = 36, 72
+	// The sstables that await deletion are in memtables too. A single compaction into the last level often makes 12 of them
+	// obsolete, which must not count as a backlog: freeing that much at once stalled the disk for 200 ms.
+	lowObsolete, highObsolete = 16, 32
 )
 
 // Urgency rates Pebble's flush and compaction backlog. At 0 or below there is none, and at 1 or above background work

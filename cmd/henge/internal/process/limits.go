@@ -35,6 +35,11 @@ func CacheBudget(memory int64) int64 {
 	return max(rest/4, rest*4/9-400*mib)
 }
 
+// MemTableBudget returns the size of a memtable. It is larger than the store's default, at the expense of the value cache,
+// because fewer and larger flushes need fewer compactions, and compactions cause most of the tail latency of a large store.
+// The cap is the store's own, which bounds the time for WAL replay after a crash.
+func MemTableBudget(memory int64) int64 { return min(memory/24, storage.MemTableBytes(math.MaxInt64)) }
+
 // BodyBudget returns the memory for request bodies in flight. Responses have a separate budget of the same size. The
 // result is capped, because more buffering does not increase disk throughput.
 func BodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.DefaultMaxBodies) }
@@ -47,7 +52,7 @@ func LimitHeap(memory int64) bool {
 	}
 
 	cache := CacheBudget(memory)
-	memtables := 4 * storage.MemTableBytes(cache)
+	memtables := 4 * MemTableBudget(memory)
 	metaCache, offHeap := storage.MetaCacheBytes(cache)
 	if !offHeap {
 		metaCache = 0
