@@ -232,12 +232,14 @@ func (f lockedLinkFS) Link(oldname, newname string) error {
 	return f.FS.Link(oldname, newname)
 }
 
-// churnAndCrash runs churn on fs, and returns crash clones from random file operations and from the end.
+// churnAndCrash runs churn on fs, and returns crash clones from random file operations and from the end. The number of
+// operations depends on the scheduler, so one of the first few during an ingestion is always among them.
 func churnAndCrash(t *testing.T, fs *vfs.MemFS, rng *rand.Rand) (clones []*vfs.MemFS, duringIngestion int) {
 	t.Helper()
 	var mu sync.Mutex
 	faulty := newFaultyFS(lockedLinkFS{fs, &mu})
 	crashRNG := rand.New(rand.NewPCG(rng.Uint64(), 1))
+	untilIngestionCrash := 1 + crashRNG.IntN(8)
 	s := openTestStore(t, faulty, smallMemTable)
 	for _, p := range s.Epochs.Quarantined() { // the previous crash interrupted these
 		quarantineAndLift(t, s, p)
@@ -247,12 +249,20 @@ func churnAndCrash(t *testing.T, fs *vfs.MemFS, rng *rand.Rand) (clones []*vfs.M
 	faulty.inject(func(op errorfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
-		ingesting := s.Partitions.layout.Load().reserved.Load() != nil
-		if odds := map[bool]int{false: 250, true: 40}[ingesting]; !stopped.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && crashRNG.IntN(odds) == 0 {
-			clones = append(clones, fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * crashRNG.IntN(3), RNG: crashRNG}))
-			if ingesting {
+		if stopped.Load() || op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
+			return nil
+		}
+
+		crash := crashRNG.IntN(250) == 0
+		if s.Partitions.layout.Load().reserved.Load() != nil {
+			untilIngestionCrash--
+			crash = untilIngestionCrash == 0 || crashRNG.IntN(40) == 0
+			if crash {
 				duringIngestion++
 			}
+		}
+		if crash {
+			clones = append(clones, fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * crashRNG.IntN(3), RNG: crashRNG}))
 		}
 		return nil
 	})
