@@ -8,14 +8,16 @@ import (
 
 // Memtables follow the cache size, and differ between stores so that replicas flush at different times.
 func TestOptions_DefaultMemTable(t *testing.T) {
-	for cache, largest := range map[int64]int64{1: 256 << 10, 16 << 20: 4 << 20, 32 << 20: 8 << 20, 96 << 20: 16 << 20, 512 << 20: 64 << 20, 64 << 30: 128 << 20} {
+	for cache, largest := range map[int64]int64{1: 256 << 10, 16 << 20: 4 << 20, 32 << 20: 8 << 20, 96 << 20: 16 << 20, 512 << 20: 64 << 20, 2 << 30: 128 << 20} {
 		sizes := map[int64]bool{}
 		for seed := range uint64(20) {
-			o := Options{CacheBytes: cache, Rand: func() uint64 { return splitMix64(seed) }}
-			o.ensureDefaults()
-			o.setMemTableBytes(o.MemTableBytes)
-			if sizes[o.MemTableBytes] = true; o.MemTableBytes > largest || o.MemTableBytes < largest*7/8 {
-				t.Errorf("cache of %d bytes: memtable of %d, want up to an eighth below %d", cache, o.MemTableBytes, largest)
+			s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: cache, Rand: func() uint64 { return splitMix64(seed) }})
+			size := s.engine.opts.MemTableBytes
+			mustClose(t, s)
+
+			sizes[size] = true
+			if size > largest || size < largest*7/8 {
+				t.Errorf("cache of %d bytes: memtable of %d, want up to an eighth below %d", cache, size, largest)
 			}
 		}
 		if staggered := len(sizes) > 10; staggered != (largest >= 8<<20) {
