@@ -19,6 +19,9 @@ import (
 // that Repair.Rebuild needs to fix it. While compactions are failing, the store does not stall at all, but rejects the
 // writes that other replicas can take.
 const (
+	// l0IngestThreshold is the number of L0 sublevels at which ingestions wait, long before client writes stall. If it were
+	// any lower, they would wait for compactions that are still throttled.
+	l0IngestThreshold = disk.L0UnthrottledSublevels
 	// l0StallThreshold is the number of L0 sublevels at which writes stall. It is well above the point at which
 	// compactions run unthrottled (see disk.Urgency), so that they can absorb a burst. If compactions are failing, the
 	// store instead rejects client puts and new hints, as it does when disk space is low.
@@ -74,7 +77,7 @@ func (wc *writeController) updateSublevels() {
 		defer wc.engine.gate.leave()
 		for served := int32(1); served != 0; served = wc.pendingUpdates.Add(-served) {
 			n := wc.db.pebble.Metrics().Levels[0].Sublevels
-			if n >= l0StallThreshold {
+			if n >= l0IngestThreshold { // the lowest count at which anything waits
 				n = wc.l0Depth(n)
 			}
 			wc.sublevels.Store(n)

@@ -7,9 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/internal/disk"
 )
 
@@ -144,22 +146,52 @@ func TestPacing_OffWhenSpaceIsLow(t *testing.T) {
 	}
 }
 
-// Sstables that each overlap only the previous one take a sublevel each, but Pebble sees no reason to compact them.
+// Sstables that each overlap only the previous one take a sublevel each, but Pebble sees no reason to compact them. Neither
+// a write nor an ingestion may wait for that compaction.
 func TestStall_IgnoresShallowSublevels(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := openTestStore(t, vfs.NewMem(), Options{manualCompactions: true})
-		must.Do(t, s.db.pebble.Flush())
-		for i := range byte(l0StallThreshold + 1) {
-			must.Do(t, s.db.pebble.Set([]byte{'z', i}, nil, nil))
-			must.Do(t, s.db.pebble.Set([]byte{'z', i + 1}, nil, nil))
+	for _, sublevels := range []int32{l0IngestThreshold, l0StallThreshold} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openTestStore(t, vfs.NewMem(), Options{manualCompactions: true})
 			must.Do(t, s.db.pebble.Flush())
+			for i := range byte(sublevels + 1) {
+				must.Do(t, s.db.pebble.Set([]byte{'z', i}, nil, nil))
+				must.Do(t, s.db.pebble.Set([]byte{'z', i + 1}, nil, nil))
+				must.Do(t, s.db.pebble.Flush())
+			}
+			synctest.Wait()
+			if n := s.db.pebble.Metrics().Levels[0].Sublevels; n < sublevels {
+				t.Fatalf("%d sublevels, want at least %d", n, sublevels)
+			}
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			must.Do(t, syncPut(ctx, s, testKey(1), nil))
+			if _, err := s.Merge(ctx, remoteRecords(3, 1000, 5), mergeAll); err != nil || s.Counters.Ingested.Load() == 0 {
+				t.Errorf("with %d sublevels, %d objects were ingested: %v", sublevels, s.Counters.Ingested.Load(), err)
+			}
+		})
+	}
+}
+
+// An ingestion waits for compactions only once they run unthrottled. Otherwise a transfer would proceed at the pace that is
+// meant for background work.
+func TestStall_IngestionWaitsOnlyWithoutPacing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestStore(t, vfs.NewMem(), Options{})
+		for sublevels := range int32(l0StallThreshold) {
+			synctest.Wait()
+			s.writeCtl.sublevels.Store(sublevels)
+			metrics := &pebble.Metrics{}
+			metrics.Levels[0].Sublevels = sublevels
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := s.Merge(ctx, remoteRecords(ring.Partition(sublevels%testPartitions), 1000, 5), mergeAll)
+			cancel()
+
+			waited, paced := errors.Is(err, context.DeadlineExceeded), disk.Urgency(metrics, 1<<20) < 1
+			if waited == paced || err != nil && !waited {
+				t.Errorf("with %d sublevels, the ingestion returned %v; compactions are paced: %v", sublevels, err, paced)
+			}
 		}
-		synctest.Wait()
-		if n := s.db.pebble.Metrics().Levels[0].Sublevels; n < l0StallThreshold {
-			t.Fatalf("only %d sublevels", n)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		must.Do(t, syncPut(ctx, s, testKey(1), nil))
 	})
 }

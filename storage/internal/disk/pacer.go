@@ -119,11 +119,14 @@ func (p *compactionPacer) pauseAfterFreeing(bytes int64, now time.Time) time.Dur
 // amplification: with data of 120 memtables, six write about a tenth less than four.
 const L0CompactionSublevels = 6
 
+// L0UnthrottledSublevels is the number of sublevels from which flushes and compactions are not paced.
+const L0UnthrottledSublevels = 2 * L0CompactionSublevels
+
 // Thresholds for four measures of Pebble's flush and compaction backlog. Throttling is gradually relaxed above the
 // first value of each pair and is off from the second, well before writes stall or reads suffer.
 const (
 	lowMemtables, highMemtables = 2, 3 // normally one is mutable and one is being flushed
-	lowSublevels, highSublevels = L0CompactionSublevels + 1, 2 * L0CompactionSublevels
+	lowSublevels, highSublevels = L0CompactionSublevels + 1, L0UnthrottledSublevels
 	// The debt is in memtables, for each level that data passes through on its way to the last. Pebble's estimate
 	// includes the cost of moving all of L0 through every level, so a fixed threshold would disable pacing in a large
 	// store.
