@@ -198,8 +198,9 @@ func TestSlowReads_ColdCache(t *testing.T) {
 			time.Sleep(35 * time.Second)
 		}
 
+		// One such read would be tolerable, but a lookup makes several.
 		time.Sleep(warmUpPeriod)
-		disk.setDelay(60 * time.Millisecond)
+		disk.setDelay(20 * time.Millisecond)
 		readAndWrite(t, l, 3*time.Second)
 		if count := countStepsAside(t, l); count != 1 {
 			t.Errorf("nodes have stepped aside %v times for reads that are slow after the warm-up, want once", count)

@@ -124,7 +124,7 @@ func (m *DiskMonitor) latency() diskLatency {
 		recent:  max(syncs.Recent, reads), steady: syncs.Recent, inFlight: max(syncs.InFlight, oldestRead),
 	}
 	if opts.Clock.Now().Sub(m.started) >= warmUpPeriod {
-		l.steady = l.recent
+		l.steady = max(l.steady, readsPerLookup*reads)
 	}
 	return l
 }

@@ -57,6 +57,9 @@ const (
 	// the updates of a busy key queue up behind it.
 	elevatedLatency = slowLatency / 4
 	elevatedChecks  = 10
+	// readsPerLookup weighs reads against fsyncs. A write waits for one fsync, but a lookup that misses the block cache
+	// reads at least an index block and a data block in turn, and often more for each LSM level.
+	readsPerLookup = 2
 	// warmUpPeriod is how long after its start a node accepts elevated reads, because it is filling its caches while the
 	// others serve from theirs. A rolling restart would otherwise make each node step aside in turn.
 	warmUpPeriod = 5 * time.Minute
@@ -78,7 +81,7 @@ const (
 type diskLatency struct {
 	isInUse  bool
 	recent   time.Duration
-	steady   time.Duration // like recent, but without the reads of the warmUpPeriod
+	steady   time.Duration // like recent, but of a lookup instead of a read, and without those of the warmUpPeriod
 	inFlight time.Duration // how long the oldest operation in progress has taken
 }
 
