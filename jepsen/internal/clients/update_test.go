@@ -45,7 +45,8 @@ func TestUpdates_ContendedRead(t *testing.T) {
 	forEachScript(t, func(t *testing.T, language string) {
 		var reads atomic.Int64
 		intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
-			if r.Method != http.MethodGet || reads.Load() == rejections {
+			isKeyRead := r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, t.Name()) // a health check is a GET too
+			if !isKeyRead || reads.Load() == rejections {
 				return node.RoundTrip(r)
 			}
 
@@ -61,6 +62,9 @@ func TestUpdates_ContendedRead(t *testing.T) {
 
 		d := startDriver(t, language, proxiedConfig(proxies))
 		d.ok(t, newCommand("increment", model.CounterBucket, t.Name(), ""))
+		if got := reads.Load(); got != rejections {
+			t.Errorf("%d reads of the update were rejected, want %d", got, rejections)
+		}
 		d.get(model.CounterBucket, t.Name()).wantCount(t, 1)
 	})
 }
