@@ -8,7 +8,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/hengedb/henge/cmd/jepsen/internal/simulate"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/report"
@@ -136,5 +138,20 @@ func TestOverlay_ToolchainInModuleCache(t *testing.T) {
 	code, out, stderr := runJepsen(t, "overlay")
 	if code != exitFailure || out != "" || !strings.Contains(stderr, "is in the module cache") || !strings.Contains(stderr, "GOTOOLCHAIN=local") {
 		t.Errorf("code %d\n%s%s", code, out, stderr)
+	}
+}
+
+// A simulation that does not count its operations must not appear to have run none.
+func TestSim_SummaryOmitsUncountedOperations(t *testing.T) {
+	for operations, want := range map[int]string{
+		0:  "3 seeds of brief from 1, in 1s: 0 failed",
+		70: "3 seeds of brief from 1, 70 operations, in 1s: 0 failed",
+	} {
+		var out bytes.Buffer
+		a := &app{std: outputStreams{out: &out}}
+		must.Do(t, a.printSummary(simOptions{test: "brief", from: 1}, simulate.Tally{Seeds: 3, Operations: operations}, time.Second))
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the summary is %q, want it to contain %q", &out, want)
+		}
 	}
 }

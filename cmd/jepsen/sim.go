@@ -122,8 +122,13 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(a.std.out, "\n%d seeds of %s from %d, %d operations, in %v: %d failed\n",
-		t.Seeds, o.test, o.from, t.Operations, took.Round(time.Second), len(t.Failed))
+
+	// The brief simulation omits the checker that counts operations.
+	scope := fmt.Sprintf("%d seeds of %s from %d", t.Seeds, o.test, o.from)
+	if t.Operations > 0 {
+		scope += fmt.Sprintf(", %d operations", t.Operations)
+	}
+	_, err := fmt.Fprintf(a.std.out, "\n%s, in %v: %d failed\n", scope, took.Round(time.Second), len(t.Failed))
 	return err
 }
 
