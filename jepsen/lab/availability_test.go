@@ -304,7 +304,7 @@ func TestLinearizableRead_WaitersRunInParallel(t *testing.T) {
 }
 
 // A coordinator that has lost its links to the other replicas lets a strict write fail over, although it keeps completing
-// sloppy writes for the same sender.
+// sloppy writes for the same sender. That includes the first writes, which it has already sent to those replicas.
 func TestStrictWrite_FailsOverFromCutOffCoordinator(t *testing.T) {
 	withLab(t, Options{Nodes: 4, Seed: 12}, func(t *testing.T, l *Lab) {
 		time.Sleep(settleTime)
@@ -315,16 +315,14 @@ func TestStrictWrite_FailsOverFromCutOffCoordinator(t *testing.T) {
 
 		b := l.Node(nodes[3].Name).Process().Bucket("default")
 		var puts sync.WaitGroup
-		for i := range 100 {
+		for range 100 {
 			must.Get(b.Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
 			time.Sleep(100 * time.Millisecond)
-			if isDetected := i >= 30; isDetected && i%10 == 0 {
-				puts.Go(func() {
-					if _, err := b.Put(t.Context(), "k", nil, henge.WriteOptions{Strict: henge.On}); err != nil {
-						t.Error(err)
-					}
-				})
-			}
+			puts.Go(func() {
+				if _, err := b.Put(t.Context(), "k", nil, henge.WriteOptions{Strict: henge.On}); err != nil {
+					t.Error(err)
+				}
+			})
 		}
 		puts.Wait()
 	})
