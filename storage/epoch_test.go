@@ -112,29 +112,30 @@ func TestEpochs_SurviveCrashAndInstall(t *testing.T) {
 
 // A GC round that begins during a read may delete the object, so the object must carry the earlier epoch.
 func TestEpochs_ReadCarriesEarlierEpoch(t *testing.T) {
-	fs := vfs.NewMem()
-	s := openTestStore(t, fs, Options{})
-	for n := range 20 { // each in its own block
-		mustPut(t, s, testKey(n), make([]byte, 64<<10))
-	}
-	must.Do(t, s.db.pebble.Flush())
-	must.Do(t, s.Close())
-	faulty := newFaultyFS(fs)
-	s = openTestStore(t, faulty, Options{})
-	var once sync.Once
-	faulty.inject(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
-			once.Do(func() { raiseEpochs(t, s, causal.Epoch{Number: 1}) })
+	synctest.Test(t, func(t *testing.T) {
+		// The value exceeds the block cache, so the read needs the disk even if the store has read that block before.
+		faulty := newFaultyFS(vfs.NewMem())
+		s := openTestStore(t, faulty, Options{})
+		mustPut(t, s, testKey(1), make([]byte, 4<<20))
+		must.Do(t, s.db.pebble.Flush())
+		synctest.Wait() // no background read may begin the round
+
+		var once sync.Once
+		faulty.inject(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+				once.Do(func() { raiseEpochs(t, s, causal.Epoch{Number: 1}) })
+			}
+			return nil
+		})
+
+		o, err := s.Read(t.Context(), testKey(1))
+		if err != nil || s.Epochs.Of(0).Raised.Number != 1 {
+			t.Fatalf("read: %v, at %+v", err, s.Epochs.Of(0))
 		}
-		return nil
+		if o.Epoch != (causal.Epoch{}) {
+			t.Errorf("object read before the round has epoch %v", o.Epoch)
+		}
 	})
-	o, err := s.Read(t.Context(), testKey(10))
-	if err != nil || s.Epochs.Of(0).Raised.Number != 1 {
-		t.Fatalf("read: %v, at %+v", err, s.Epochs.Of(0))
-	}
-	if o.Epoch != (causal.Epoch{}) {
-		t.Errorf("object read before the round has epoch %v", o.Epoch)
-	}
 }
 
 // Raising the epoch returns only after the writes admitted under the old epoch have been applied.
