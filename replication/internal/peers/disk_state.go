@@ -58,7 +58,7 @@ const (
 	elevatedLatency = slowLatency / 4
 	elevatedChecks  = 10
 	// readsPerLookup weighs reads against fsyncs. A write waits for one fsync, but a lookup that misses the block cache
-	// reads at least an index block and a data block in turn, and often more for each LSM level.
+	// reads an index block and then a data block, and may do so for several LSM levels.
 	readsPerLookup = 2
 	// warmUpPeriod is how long after its start a node accepts elevated reads, because it is filling its caches while the
 	// others serve from theirs. A rolling restart would otherwise make each node step aside in turn.
@@ -81,7 +81,7 @@ const (
 type diskLatency struct {
 	isInUse  bool
 	recent   time.Duration
-	steady   time.Duration // like recent, but of a lookup instead of a read, and without those of the warmUpPeriod
+	steady   time.Duration // like recent, but reads count readsPerLookup times, and only after the warmUpPeriod
 	inFlight time.Duration // how long the oldest operation in progress has taken
 }
 
