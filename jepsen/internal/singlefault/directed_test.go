@@ -218,7 +218,7 @@ func TestSlowReads_AllNodes(t *testing.T) {
 		}
 		time.Sleep(warmUpPeriod)
 
-		for _, delay := range []time.Duration{40 * time.Millisecond, 150 * time.Millisecond, 600 * time.Millisecond} {
+		for _, delay := range []time.Duration{20 * time.Millisecond, 40 * time.Millisecond, 150 * time.Millisecond, 600 * time.Millisecond} {
 			for _, disk := range disks {
 				disk.setDelay(delay)
 			}
