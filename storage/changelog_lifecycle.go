@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -161,7 +162,7 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	var errs []error
 	for number, from := range kept {
 		if from < oldest {
-			errs = append(errs, b.DeleteRange(changeKey(number, 0, 0), changeKey(number, oldest, 0), nil))
+			errs = append(errs, cs.deleteBefore(b, number, oldest))
 			records[logStartName(number)] = binary.BigEndian.AppendUint64(nil, uint64(oldest))
 		}
 	}
@@ -169,7 +170,7 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	// Delete the logs that have been disabled, and their start times.
 	obsolete, err := cs.obsoleteLogs(kept)
 	for _, number := range obsolete {
-		errs = append(errs, b.DeleteRange(changeKey(number, 0, 0), changeKey(number+1, 0, 0), nil))
+		errs = append(errs, cs.db.deleteRange(b, changeKey(number, 0, 0), changeKey(number+1, 0, 0)))
 	}
 	for name := range saved {
 		if text, ok := strings.CutPrefix(name, metaChanges); ok && len(text) == 8 {
@@ -188,6 +189,25 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	}
 	cs.noObsoleteLogs.Store(true)
 	return nil
+}
+
+// deleteBefore adds to b the deletion of a log's records that precede oldest. The range begins at the first remaining
+// record, so that it overlaps no earlier one: a memtable fragments n nested range tombstones into n²/2 keys.
+func (cs *Changes) deleteBefore(b *pebble.Batch, number uint64, oldest causal.Stamp) error {
+	lower, upper := changeKey(number, 0, 0), changeKey(number, oldest, 0)
+	var first []byte
+	err := cs.db.iterate(context.Background(), lower, upper, func(key, _ []byte) error {
+		first = bytes.Clone(key)
+		return errStopIteration
+	})
+
+	switch {
+	case err != nil: // unreadable records must be deleted too
+		return cs.db.deleteRange(b, lower, upper)
+	case first == nil:
+		return nil
+	}
+	return cs.db.deleteRange(b, first, upper)
 }
 
 // mayHaveOldRecords reports whether a change log has a record that is older than the retention period, or is unreadable.

@@ -20,6 +20,8 @@ type database struct {
 	cacheBytes int64       // size of the block cache
 	bloom      bloomHeuristic
 	loads      loadLimiter
+
+	rangeDeletes atomic.Int64 // calls of deleteRange since flushRangeDeletes last started a flush
 }
 
 // get returns a copy of the value of key, or nil if there is none.

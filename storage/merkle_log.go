@@ -187,7 +187,7 @@ func (ts *Trees) openLog(b *pebble.Batch) error {
 	}
 	if !valid || err != nil {
 		lower, upper := sectionLeafLog.bounds()
-		if err := b.DeleteRange(lower, upper, nil); err != nil {
+		if err := ts.db.deleteRange(b, lower, upper); err != nil {
 			return err
 		}
 	}
@@ -345,7 +345,7 @@ func (ts *Trees) truncateLog(l *partitionTable, saved map[*merkleTree]bool, seq 
 	if !ts.reader.corruptions.any() {
 		header = binary.BigEndian.AppendUint64(nil, ts.engine.startCount)
 	}
-	err := errors.Join(setOrDelete(b, leafLogHeaderKey, header), b.DeleteRange(leafRecordPrefix, leafRecordKey(seq), nil))
+	err := errors.Join(setOrDelete(b, leafLogHeaderKey, header), ts.db.deleteRange(b, leafRecordPrefix, leafRecordKey(seq)))
 	for i := range l.states {
 		if state := l.states[i].Load(); !saved[state.tree] {
 			err = errors.Join(err, b.Delete(leafCheckpointKey(state.Partition), nil))
