@@ -37,7 +37,8 @@ func (f *ingestionFS) Remove(name string) error {
 // maybeCrash kills the node or cuts its power at one in four steps, and restarts it a moment later.
 func (f *ingestionFS) maybeCrash(path, when string) {
 	n, l := f.node, f.node.lab
-	if !strings.HasSuffix(path, ingestedFile) || l.Now() >= workloadStart+l.opts.CrashIngestions {
+	mayCrash := l.opts.CrashIngestions > 0 && l.Now() < workloadStart+l.opts.CrashIngestions
+	if !mayCrash || !strings.HasSuffix(path, ingestedFile) {
 		return
 	}
 	n.mu.Lock()

@@ -31,7 +31,8 @@ type Options struct {
 	// rolling upgrade, until the setting is changed.
 	HoldLevel int
 
-	// CrashIngestions is how long after the start of the workload nodes may crash while they ingest an sstable.
+	// CrashIngestions, if positive, lets nodes crash while they ingest an sstable. They do so in the first 28 seconds,
+	// in which the cluster forms, and for this long afterwards.
 	CrashIngestions time.Duration
 
 	Partitions int // default: the minimum for all nodes, including the spares

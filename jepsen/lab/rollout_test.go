@@ -126,7 +126,7 @@ func TestRollout_SingleCopy(t *testing.T) {
 // A new node is ready as soon as it is a member, but has joined only when it has copied its partitions. The established
 // members pass throughout, also after a restart.
 func TestRollout_JoinWaitsForCopy(t *testing.T) {
-	withLab(t, Options{Nodes: 3, Spares: 1, Seed: 1, CrashIngestions: -time.Hour}, func(t *testing.T, l *Lab) {
+	withLab(t, Options{Nodes: 3, Spares: 1, Seed: 1}, func(t *testing.T, l *Lab) {
 		ctx, first, joiner := t.Context(), l.Node("n1").Process(), l.Node("n4")
 		must.Do(t, joiner.Start(ctx))
 		time.Sleep(settleTime)

@@ -59,7 +59,7 @@ func TestSplit_FirstWriteSucceeds(t *testing.T) {
 // If a side of a network partition has W nodes only in the old and the new replica set together, a write must count
 // them in both sets, without first waiting for each of the other side's nodes in turn.
 func TestSplit_FirstWriteSucceedsDuringRebalance(t *testing.T) {
-	withLab(t, Options{Nodes: 8, Spares: 1, Seed: 7, CrashIngestions: -time.Hour}, func(t *testing.T, l *Lab) {
+	withLab(t, Options{Nodes: 8, Spares: 1, Seed: 7}, func(t *testing.T, l *Lab) {
 		ctx := t.Context()
 		time.Sleep(settleTime)
 		must.Do(t, l.Do(ctx, Step{Do: ChangeAdd, Node: "n9"}))

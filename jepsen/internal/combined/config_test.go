@@ -118,11 +118,11 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	if c.Enabled[withGC] {
 		c.options.Forget = lab.ForgetSoon()
 	}
-	if c.Enabled[withDistance] {
-		c.options.CrashIngestions = distanceDelay
-	}
-	if !c.Enabled[withIngestionCrashes] {
-		c.options.CrashIngestions = -time.Hour // by default they occur in the first half minute, in which a lab forms
+	if c.Enabled[withIngestionCrashes] {
+		c.options.CrashIngestions = time.Nanosecond // the load begins early, so the lab's first half minute covers most of it
+		if c.Enabled[withDistance] {
+			c.options.CrashIngestions = distanceDelay
+		}
 	}
 	if c.Enabled[withZones] {
 		c.options.Zones = draw.Pick(r, 2, 3, 3)
