@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -116,20 +117,23 @@ func testObject(actor uint64, value string) *causal.Object {
 // corruptTable flips a bit in the node's largest SSTable, and returns the keys that become unreadable.
 func (n *repairNode) corruptTable(seed uint64) (bad []storage.Key) {
 	n.t.Helper()
+	return n.corruptAt(func(table []byte) int { return drawOffset(table, seed) })
+}
+
+// corruptAt is corruptTable at the offset that the function returns.
+func (n *repairNode) corruptAt(findOffset func(table []byte) int) (bad []storage.Key) {
+	n.t.Helper()
 	if err := n.Store.Close(); err != nil {
 		n.t.Fatal(err)
 	}
-	n.flipBit(seed, 0)
+	n.FlipBit(findOffset)
 	n.Open()
 	return n.unreadableKeys()
 }
 
-// flipBit flips a bit in the node's largest SSTable, offset bytes after a position derived from seed.
-func (n *repairNode) flipBit(seed uint64, offset int64) {
-	n.t.Helper()
-	n.FlipBit(func(size int64) int64 {
-		return offset + size/4 + int64(rand.New(rand.NewPCG(seed, 2)).IntN(int(size/4)))
-	})
+// drawOffset returns an offset in the second quarter of a table, which has only data blocks.
+func drawOffset(table []byte, seed uint64) int {
+	return len(table)/4 + rand.New(rand.NewPCG(seed, 2)).IntN(len(table)/4)
 }
 
 // unreadableKeys returns the keys whose reads fail with storage.ErrCorrupt. A missing key or wrong value fails the
@@ -231,7 +235,7 @@ func TestTableRepair_CorruptionSpreads(t *testing.T) {
 		setDown(true, env.nodes[1:]...)
 		env.start()
 		time.Sleep(time.Minute)
-		n.flipBit(1, 5<<10)
+		n.FlipBit(func(table []byte) int { return drawOffset(table, 1) + 5<<10 })
 		setDown(false, env.nodes[1:]...)
 		time.Sleep(time.Minute)
 		n.requireHealthy()
@@ -304,12 +308,19 @@ func TestTableRepair_WaitsForUnresponsiveReplica(t *testing.T) {
 	})
 }
 
+// A key that is corrupt on two replicas is rebuilt from the third.
 func TestTableRepair_TwoReplicasCorrupt(t *testing.T) {
 	runTest(t, func(t *testing.T, env *testEnv) {
-		a, b := env.nodes[0].corruptTable(1), env.nodes[1].corruptTable(1)
-		if !slices.Equal(a, b) {
-			t.Fatalf("%d and %d keys are corrupt, want the same keys", len(a), len(b))
+		// The nodes' tables differ in size, so one offset need not hit the same key in both. The values are incompressible,
+		// so a table contains them verbatim.
+		const victim = 0
+		findValue := func(table []byte) int { return bytes.Index(table, []byte(testValue(victim))) }
+		for _, n := range env.nodes[:2] {
+			if bad := n.corruptAt(findValue); !slices.Contains(bad, key(victim)) {
+				t.Fatalf("key %d is not among the %d corrupt keys of %s", victim, len(bad), n.Name)
+			}
 		}
+
 		env.start()
 		time.Sleep(time.Minute)
 		env.nodes[0].requireHealthy()

@@ -72,8 +72,8 @@ func (m *Machine) Open() {
 }
 
 // FlipBit simulates disk corruption by flipping one bit in the store's largest SSTable. The callback receives the
-// table's size and returns the offset of the byte to corrupt.
-func (m *Machine) FlipBit(offset func(size int64) int64) {
+// table's contents and returns the offset of the byte to corrupt.
+func (m *Machine) FlipBit(findOffset func(table []byte) int) {
 	m.t.Helper()
 	dir := m.Disk.PathJoin("store", "db")
 	largest, size := "", int64(0)
@@ -84,10 +84,10 @@ func (m *Machine) FlipBit(offset func(size int64) int64) {
 		}
 	}
 	f := must.Get(m.Disk.OpenReadWrite(largest, "test"))(m.t)
-	var b [1]byte
-	must.Get(f.ReadAt(b[:], offset(size)))(m.t)
-	b[0] ^= 0x10
-	must.Get(f.WriteAt(b[:], offset(size)))(m.t)
+	table := make([]byte, size)
+	must.Get(f.ReadAt(table, 0))(m.t)
+	offset := findOffset(table)
+	must.Get(f.WriteAt([]byte{table[offset] ^ 0x10}, int64(offset)))(m.t)
 	must.Do(m.t, f.Close())
 }
 

@@ -131,7 +131,7 @@ func TestForward_CorruptLocalCopy(t *testing.T) {
 		if err := n.Store.Close(); err != nil {
 			t.Fatal(err)
 		}
-		n.Machine.FlipBit(func(size int64) int64 { return size / 3 })
+		n.Machine.FlipBit(func(table []byte) int { return len(table) / 3 })
 		n.OpenStore(t, d[0])
 		c.StartNode(n)
 		n.Work.Governor.Pause(background.Rebuilds) // keeps the corruption from being repaired
