@@ -38,7 +38,9 @@ const checkpointFile = "TREES"
 
 // The kinds of checkpoint block.
 const (
-	blockKindTree  = 'l' // one Merkle tree; see writeTreeBlocks
+	// blockKindTree was 'l' up to release 0.11.0, whose counts include hidden duplicates. Each side skips the other's trees,
+	// and with them the usage, and so counts again.
+	blockKindTree  = 'L' // one Merkle tree; see writeTreeBlocks
 	blockKindMeta  = 'h' // metadata cache entries, as length-prefixed names and values
 	blockKindUsage = 'u' // a tree ID, then the BucketID and BucketSize of each bucket in that tree's partition
 	blockKindMixed = 'x' // a tree ID, then segment numbers; see segmentExpiry.hasMixed

@@ -119,8 +119,11 @@ func (ix *Index) Entries(key string, o *causal.Object) (entries []string) {
 // visitValues calls visit with each value that o can show, of which a document has only the indexed fields. It returns
 // false if visit does, or if a document needs too much rendering.
 func (ix *Index) visitValues(o *causal.Object, visit func(value []byte) bool) bool {
-	if o == nil || o.Policy != causal.Merge {
-		return !slices.ContainsFunc(o.EffectiveSiblings(), func(s causal.Sibling) bool { return !s.Tombstone && !visit(s.Value) })
+	if o == nil {
+		return true
+	}
+	if o.Policy != causal.Merge { // hidden duplicates have entries too, as in the indexes that older releases have built
+		return !slices.ContainsFunc(o.Siblings, func(s causal.Sibling) bool { return !s.Tombstone && !visit(s.Value) })
 	}
 
 	var live []causal.Sibling

@@ -70,16 +70,24 @@ func (o *Object) IsDeletedOrExpiring() bool {
 // is false if a retried write was applied twice, one copy has been overwritten and the other is still a sibling. Reads
 // hide the remaining copy only while the version vector covers the overwritten one, so pruning would resurrect it.
 func (o *Object) IsPrunable() bool {
-	if o == nil || slices.ContainsFunc(o.Siblings, o.hasSupersededDuplicate) {
+	if o == nil || o.hidesDuplicate() {
 		return false
 	}
-	actors := 0
+	return o.Context.Len() > o.SiblingActors() || o.CountPins() > 0
+}
+
+// SiblingActors returns the number of distinct actors that have a sibling.
+func (o *Object) SiblingActors() (actors int) {
 	for i := range o.Siblings { // sorted by dot, and therefore by actor
 		if i == 0 || o.Siblings[i].Dot.Actor != o.Siblings[i-1].Dot.Actor {
 			actors++
 		}
 	}
-	return o.Context.Len() > actors || o.CountPins() > 0
+	return actors
+}
+
+func (o *Object) hidesDuplicate() bool {
+	return slices.ContainsFunc(o.Siblings, o.hasSupersededDuplicate)
 }
 
 // minActorsToFold is the number of distinct version vector actors in a CRDT document at which GC considers merging
@@ -89,16 +97,7 @@ const minActorsToFold = 5
 // HasManyActors reports whether a CRDT document has entries from so many actors (five or more) that some are probably
 // no longer in use, so that GC can merge their counters into one.
 func (o *Object) HasManyActors() bool {
-	if o == nil || o.Policy != Merge || len(o.Siblings) < minActorsToFold {
-		return false
-	}
-	actors := 1
-	for i := range o.Siblings[1:] {
-		if o.Siblings[i+1].Dot.Actor != o.Siblings[i].Dot.Actor {
-			actors++
-		}
-	}
-	return actors >= minActorsToFold
+	return o != nil && o.Policy == Merge && o.SiblingActors() >= minActorsToFold
 }
 
 // PruneContext returns o with its version vector reduced to the dots of its siblings and the highest timestamp. This

@@ -16,7 +16,7 @@ func (o *Object) FinalExpiry() (last int64) {
 		switch s := &siblings[i]; {
 		case !s.Tombstone && s.Expiry == 0:
 			return 0
-		case !s.Tombstone || o.Policy != Merge: // a document is never reclaimed
+		case !s.Tombstone || o.Policy != Merge: // a document is reclaimed only after its grace period
 			last = max(last, s.Expiry)
 		}
 	}

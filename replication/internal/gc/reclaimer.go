@@ -268,7 +268,7 @@ func (gc *Collector) serveExpired(ctx context.Context, state *ring.State, parts 
 				return nil, context.Cause(ctx)
 			}
 			// An unreadable key is no agreement, and must not keep the other keys from being reclaimed.
-			if err != nil || !isDead(o, now) || !c.hasDigest(o.Reclaimed().Digest(state.Secret, c.Bucket, string(c.Key))) {
+			if err != nil || !IsDead(o, now) || !c.hasDigest(o.Reclaimed().Digest(state.Secret, c.Bucket, string(c.Key))) {
 				resp.Differ[i] = append(resp.Differ[i], j)
 			}
 		}

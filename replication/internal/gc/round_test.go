@@ -367,8 +367,8 @@ func TestFold_ExpiringDocument(t *testing.T) {
 
 	folded := k.replicas[1].Read(k.key)
 	for now, wantDead := range map[int64]bool{expiry - 1: false, expiry: true} {
-		if size := storage.LiveSize(k.key, folded, now); isDead(folded, now) != wantDead || (size.Bytes == 0) != wantDead {
-			t.Errorf("%d ms after the expiry: dead = %t, with %d live bytes", now-expiry, isDead(folded, now), size.Bytes)
+		if size := storage.LiveSize(k.key, folded, now); IsDead(folded, now) != wantDead || (size.Bytes == 0) != wantDead {
+			t.Errorf("%d ms after the expiry: dead = %t, with %d live bytes", now-expiry, IsDead(folded, now), size.Bytes)
 		}
 	}
 }

@@ -18,7 +18,7 @@ const (
 	kindRegister = "r"
 	kindMember   = "m"
 	kindCounter  = "c"
-	kindFold     = "f" // the sum of the counters of actors that no longer write; see Shrink
+	kindFold     = causal.Fold // the sum of the counters of actors that no longer write; see Shrink
 )
 
 // entry is a decoded sibling.

@@ -1,7 +1,6 @@
 package document
 
 import (
-	"encoding/binary"
 	"math"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -65,19 +64,10 @@ func (d *Document) renewEntries(w *Writer, isSelected func(*entry) bool) {
 	})
 }
 
-// renewalBase lifts a time in Unix milliseconds above all but one in a million random 64-bit numbers.
-const renewalBase = 0xfffff << 44
-
 // renew changes an entry's expiry. The entry keeps its dot, timestamp and value, so a concurrent write replaces or
 // removes it exactly as if it had not been renewed.
-//
-// Of two siblings with the same dot, causal.Join in every release prefers the higher operation ID. We therefore store
-// the time of the renewal in the ID's second half, which neither counters nor removal markers use.
 func (w *Writer) renew(e *entry, expiry int64) {
-	revision := max(binary.BigEndian.Uint64(e.Op[8:])+1, renewalBase|uint64(w.Now))
-	binary.BigEndian.PutUint64(e.Op[8:], revision)
-
-	e.Expiry = expiry
+	e.RenewAt(expiry, w.Now)
 	if w.ExpiresWhole {
 		e.SetWriteTime(w.Now)
 	}

@@ -298,10 +298,16 @@ func TestRetried_PinLifecycle(t *testing.T) {
 			t.Errorf("%d evictions by a second pin were counted, want 1", evicted)
 		}
 
+		// However short the grace period is, a live key keeps its pins until their horizon.
 		c.SetOneSecondGrace(t)
+		time.Sleep(causal.PinHorizon - time.Minute)
+		if pins := p[1].CountPins(t, key); pins != causal.MaxPins {
+			t.Errorf("only %d pins remain before their horizon", pins)
+		}
+
 		time.Sleep(2 * time.Minute)
 		if pins := p[1].CountPins(t, key); pins != 0 {
-			t.Errorf("%d pins remain after the grace period", pins)
+			t.Errorf("%d pins remain after their horizon", pins)
 		}
 	})
 }
