@@ -10,9 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,10 +20,10 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/internal/slowpoll"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 const (
@@ -105,34 +103,6 @@ func simulate(t *testing.T, test func(*testing.T, *virtualCluster)) {
 	})
 }
 
-// slowPollClock lengthens three timers from a second to a minute, because they are a third of the cost of idle time:
-// the checks of the WAL files and of free disk space, and the poll for a newer cluster state.
-type slowPollClock struct {
-	clock.System
-	isPoll sync.Map // by the caller's program counter
-}
-
-var pollFunctions = regexp.MustCompile(`(WALMonitor|Space)\)\.scheduleCheck$|Node\)\.Follow$`)
-
-func (c *slowPollClock) AfterFunc(d time.Duration, f func()) clock.Timer {
-	var caller [1]uintptr
-	runtime.Callers(2, caller[:])
-	isPoll, ok := c.isPoll.Load(caller[0])
-	if !ok {
-		frame, _ := runtime.CallersFrames([]uintptr{caller[0]}).Next()
-		isPoll = pollFunctions.MatchString(frame.Function)
-		c.isPoll.Store(caller[0], isPoll)
-	}
-
-	if isPoll == true {
-		d = time.Minute
-	}
-	return time.AfterFunc(d, f)
-}
-
-// Slept hides the real machine's suspend time, which takes system calls to read.
-func (*slowPollClock) Slept() time.Duration { return 0 }
-
 func nodeName(i int) string { return fmt.Sprintf("n%d", i+1) }
 
 func (c *virtualCluster) start(i int) {
@@ -141,12 +111,12 @@ func (c *virtualCluster) start(i int) {
 	c.nodes[i] = must.Get(henge.Open(c.t.Context(), filepath.Join(c.dir, name), henge.Options{
 		Name: name, HTTP: name + ":7420", RPC: name + ":7421", Gossip: name + ":7422",
 		Init: i == 0, Expect: nodeCount, Join: []string{"n1:7422", "n2:7422", "n3:7422"}, Partitions: partitions,
-		AntiEntropyInterval: 5 * time.Minute, // for the same reason as slowPollClock
+		AntiEntropyInterval: 5 * time.Minute, // for the same reason as slowpoll.Clock
 		CacheBytes:          4 << 20,         // less than the data, so that the caches are full after the first quarter
 		Logger:              slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Seams: henge.Seams{
 			FS:         vfs.Default, // without the tickers that detect a slow disk
-			Clock:      &slowPollClock{},
+			Clock:      &slowpoll.Clock{},
 			Network:    c.hosts[i],
 			Membership: func(self ring.Peer) (replication.Membership, error) { return c.members.Join(c.hosts[i], self), nil },
 		},
