@@ -251,7 +251,7 @@ func TestBackup_KeepBeforeFailure(t *testing.T) {
 		s.run(exit.OK, "backup", dir)
 	}
 	s.run(exit.OK, "bucket", "create", "broken")
-	s.run(exit.Incomplete, "backup", dir, "--keep", "1ns")
+	s.run(exit.Incomplete, "backup", dir, "--keep", "1ns", "--extend-chain")
 	if files := backupFiles(t, dir, "default"); len(files) != 1 {
 		t.Errorf("got files %q, want only the newest", files)
 	}

@@ -49,7 +49,7 @@ type Options struct {
 	Keep        time.Duration // delete these buckets' restore points that are older than this; 0 keeps all
 	ConfirmKeep bool          // apply Keep even if it is less than a tenth of the previous one
 	Full        bool          // start a new chain with a full backup, even if nothing has changed
-	ExtendChain bool          // stay incremental even if that outgrows the full backup, which keeps a catch-up short
+	ExtendChain bool          // stay incremental even if the chain outgrows its full backup or Keep, which keeps a catch-up short
 	Notify      func(string)  // receives warnings, such as that nodes are down, one at a time; may be nil
 }
 

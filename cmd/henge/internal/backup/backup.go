@@ -41,7 +41,7 @@ type Options struct {
 
 	Full        bool // write a full backup of every bucket, even if nothing has changed
 	ConfirmKeep bool // apply Keep even if it is far shorter than the previous retention
-	ExtendChain bool // stay incremental even if the incremental backups have outgrown the full one
+	ExtendChain bool // stay incremental even if the incremental backups have outgrown the full one, or that is older than Keep
 
 	CommandFlags string              // connection flags for the commands that messages suggest
 	Notify       func(string)        // receives warnings and notices, one at a time

@@ -106,6 +106,8 @@ func (b *bucketBackup) plan() {
 	case err != nil:
 		b.reason = err.Error()
 	case !b.settings.Changes:
+	case b.isChainExpired():
+		b.reason = "the last full backup is older than --keep"
 	case unreachable:
 		b.reason = "too few nodes are up for the bucket's r"
 	case b.history.Cursor == "":
@@ -139,6 +141,17 @@ func isOutgrown(chain []File) bool {
 		incremental += f.Bytes
 	}
 	return incremental > chain[0].Bytes
+}
+
+// isChainExpired reports whether the bucket needs a new full backup, because its last one is older than Keep. Pruning
+// deletes only whole chains, so those of a bucket that changes slowly would otherwise keep its deleted and expired values
+// for years. A retention that awaits confirmation has not been recorded in the history, and does not count.
+func (b *bucketBackup) isChainExpired() bool {
+	if b.Keep == 0 || b.Keep != b.history.Keep || b.ExtendChain {
+		return false
+	}
+	full := b.history.Files[b.history.chainStart(len(b.history.Files)-1)]
+	return b.began.Sub(full.Began) > b.Keep
 }
 
 func (b *bucketBackup) newFile() File {
@@ -251,7 +264,7 @@ func (b *bucketBackup) read(ctx context.Context) (err error) {
 // isRedundant reports whether file can be discarded because the bucket's previous backup already restores the same keys
 // and settings.
 func (b *bucketBackup) isRedundant(file File) bool {
-	if len(b.history.Files) == 0 || b.Full {
+	if len(b.history.Files) == 0 || b.Full || b.isChainExpired() {
 		return false
 	}
 	last := b.history.Files[len(b.history.Files)-1]

@@ -105,7 +105,7 @@ func TestPrune_SparesNeededFiles(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
 		takeFullBackups(t, c, dir, 2)
 		reader := must.Get(Open(t.Context(), localStore(dir)))(t)
-		wantContains(t, tryBackup(t, c, dir, Options{Keep: time.Second}).notices, "--keep postponed")
+		wantContains(t, tryBackup(t, c, dir, Options{Keep: time.Second, ExtendChain: true}).notices, "--keep postponed")
 		must.Do(t, reader.Close())
 
 		must.Do(t, os.Truncate(dataFiles(t, dir)[1], 1))

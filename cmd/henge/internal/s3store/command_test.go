@@ -132,9 +132,17 @@ func (s *server) testCommands(t *testing.T) {
 	must.Do(t, create(t, store, full, make([]byte, size), nil))
 	sh.run(exit.Data, store, "backup verify", "wrong checksum")
 	sh.run(exit.OK, store, "backup --extend-chain", "b: full backup", "wrong checksum")
-	sh.run(exit.OK, store, "backup --keep 1ns", "deleted 3 files")
+	sh.run(exit.OK, store, "backup --extend-chain --keep 1ns", "deleted 3 files")
 	if files, leases := listFiles(t, store, "b/"), listFiles(t, store, leaseDir); len(files) != 1 || len(leases) != 0 {
 		t.Errorf("got the files %q and the leases %q, want only one file", files, leases)
+	}
+
+	// A chain that is older than --keep ends although the bucket has not changed, and the next run deletes it.
+	aged := listFiles(t, store, "b/")[0]
+	sh.run(exit.OK, store, "backup --keep 1ns", "b: full backup", "older than --keep")
+	sh.run(exit.OK, store, "backup --extend-chain --keep 1ns")
+	if files := listFiles(t, store, "b/"); len(files) != 1 || files[0] == aged {
+		t.Errorf("got the files %q, want only one that is newer than %s", files, aged)
 	}
 
 	// A restore needs only read access, here with credentials from a file.
