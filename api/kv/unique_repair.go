@@ -3,9 +3,11 @@ package kv
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -66,13 +68,16 @@ func (u Unique[T]) repairClaim(ctx context.Context, key, value string) error {
 //
 // Other callers may keep writing, but can take a value until its record is repaired, which makes that record a duplicate.
 // If records cannot be decoded, RepairAll repairs the others and returns the first such error. It is safe to repeat.
+//
+// RepairAll then deletes the claims of values that no record has, such as those of expired records, unless its token may
+// not list Claims. It judges that by its own Value and More, which must therefore be those of every writer.
 func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err error) {
 	var mu sync.Mutex // guards duplicates
-	repairs, ctx := errgroup.WithContext(ctx)
+	repairs, repairCtx := errgroup.WithContext(ctx)
 	repairs.SetLimit(maxConcurrentRepairs)
 
 	var decodeErr, scanErr error
-	for entry, err := range u.Scan(ctx, request.ScanOptions{AnyOrder: true}) {
+	for entry, err := range u.Scan(repairCtx, request.ScanOptions{AnyOrder: true}) {
 		if err != nil && entry.Key != "" {
 			decodeErr = cmp.Or(decodeErr, err)
 			continue
@@ -83,7 +88,7 @@ func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err erro
 		}
 
 		repairs.Go(func() error {
-			switch err := u.repairIfUnclaimed(ctx, entry); {
+			switch err := u.repairIfUnclaimed(repairCtx, entry); {
 			case errors.Is(err, ErrTaken):
 				mu.Lock()
 				defer mu.Unlock()
@@ -95,9 +100,12 @@ func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err erro
 		})
 	}
 
-	err = cmp.Or(repairs.Wait(), scanErr, decodeErr)
+	err = cmp.Or(repairs.Wait(), scanErr)
+	if err == nil {
+		err = u.releaseUnused(ctx)
+	}
 	slices.Sort(duplicates)
-	return duplicates, err
+	return duplicates, cmp.Or(err, decodeErr)
 }
 
 func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) error {
@@ -111,4 +119,51 @@ func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) error 
 		}
 	}
 	return nil
+}
+
+// releaseUnused scans the claims, and deletes those that no record needs.
+func (u Unique[T]) releaseUnused(ctx context.Context) error {
+	releases, ctx := errgroup.WithContext(ctx)
+	releases.SetLimit(maxConcurrentRepairs)
+
+	for claim, err := range u.Claims.Scan(ctx, request.ScanOptions{Values: true, AnyOrder: true}) {
+		if errors.Is(err, request.ErrForbidden) {
+			break // the rest of RepairAll does not need this right, and unused claims block nothing
+		}
+		if err != nil {
+			return cmp.Or(releases.Wait(), fmt.Errorf("scan the claims: %w", err))
+		}
+		if len(claim.Key) == 2*sha256.Size {
+			releases.Go(func() error { return u.releaseIfUnused(ctx, claim) })
+		}
+	}
+	return releases.Wait()
+}
+
+// releaseIfUnused deletes a claim if the record that it names has neither its value nor an intent for it. Unlike release,
+// it clears no intent, so it does not make a concurrent write start over.
+//
+// The claim has been read before the record. A writer that had swapped it by then has an intent or the value, unless it
+// must start over anyway. Any other writer has yet to swap it, which either follows the delete or makes it fail.
+func (u Unique[T]) releaseIfUnused(ctx context.Context, claim request.Entry) error {
+	owner, err := u.Records.Get(ctx, string(claim.Value.Latest()), request.ReadOptions{})
+	if err != nil && !request.IsAbsent(err) {
+		return fmt.Errorf("read the record of claim %q: %w", claim.Key, err)
+	}
+	if slices.ContainsFunc(owner.Siblings, func(version request.Sibling) bool { return u.mayNeedClaim(version, claim.Key) }) {
+		return nil
+	}
+
+	_, err = u.Claims.Delete(ctx, claim.Key, request.WriteOptions{IfMatch: claim.Value.ETag})
+	if err != nil && !errors.Is(err, request.ErrPrecondition) {
+		return fmt.Errorf("release claim %q: %w", claim.Key, err)
+	}
+	return nil
+}
+
+// mayNeedClaim reports whether a record has or intends the value of a claim, or cannot be decoded.
+func (u Unique[T]) mayNeedClaim(version request.Sibling, key string) bool {
+	stored, err := u.decodeRecord(version.Data)
+	hasValue := slices.ContainsFunc(stored.values.all, func(value string) bool { return claimKey(value) == key })
+	return err != nil || hasValue || strings.Contains(version.Meta[intentMeta], key)
 }

@@ -368,7 +368,7 @@ func TestUnique_RepairAll(t *testing.T) {
 
 		requests := 0
 		must.Get(beforeRequests(accounts, func() { requests++ }).RepairAll(ctx))(t)
-		if requests != 1 {
+		if requests != 2 { // one for the record's claim, and one for the claim's record
 			t.Errorf("checking one correct claim took %d requests", requests)
 		}
 	})
