@@ -39,6 +39,9 @@ type Consumer struct {
 	// sawUnreplicated means that an event since the last reset had event.isUnreplicated. If that write is lost with its
 	// node, no later event corrects the consumer's copy, so the removal of any member resets the feed.
 	sawUnreplicated bool
+	// unreplicated has the writes that keep sawUnreplicated set, oldest first. It is empty if they are not all known.
+	unreplicated     []deliveredWrite
+	nextConfirmation time.Time // when confirmReplicated next reads their replicas
 }
 
 var _ request.Feed = (*Consumer)(nil)
@@ -178,6 +181,7 @@ func (c *Consumer) startListing(state *ring.State, reset bool) {
 	c.listing = &keyListing{resetPending: reset}
 	c.delivered = deliveredSet{}
 	c.sawUnreplicated = false
+	c.unreplicated = nil
 	if reset {
 		c.feed.resets.Add(1)
 	}
@@ -287,6 +291,7 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	}
 
 	state := c.feed.opts.Cluster.ClusterState()
+	c.confirmReplicated(ctx, state)
 	if err := c.adoptState(state); err != nil {
 		return c.resetIfDropped(err)
 	}

@@ -48,7 +48,8 @@
 //     network partition. If that write is lost with its node, the key's remaining versions look older to the consumer,
 //     which would keep the lost value. A backup's feed therefore waits until it can read a changed key from a majority.
 //     Other feeds deliver the event and set a flag in their cursor, which makes the next removal of a member reset
-//     them.
+//     them. A feed that stays open clears the flag once a majority of the primaries has each of those writes, or a
+//     later one that supersedes it, because they are then as safe as any acknowledged write.
 //
 // # Positions and cursors
 //

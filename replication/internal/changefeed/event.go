@@ -335,11 +335,3 @@ func (c *Consumer) materializeEvent(ctx context.Context, e *event, size int) (re
 	// reservation, and they do not modify values.
 	return fresh.toPublicWithValue(fresh.value), nil
 }
-
-// noteDelivery records whether the consumer's copy may now have a write that the cluster can lose. That sets a flag in
-// its cursors, which older nodes would reject, and so would older backup programs, which use UntilNow.
-func (c *Consumer) noteDelivery(e *event) {
-	if e.isUnreplicated && !c.opts.UntilNow && c.state.Format >= formatlevel.UnreplicatedCursors {
-		c.sawUnreplicated = true
-	}
-}

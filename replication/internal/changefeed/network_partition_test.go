@@ -82,6 +82,75 @@ func TestFeed_ResetsAfterUnreplicatedWriteIsLost(t *testing.T) {
 	}
 }
 
+// Once the write of an isolated node has been replicated, the removal of a member no longer resets the feed that delivered
+// it, or one that resumes from its cursor.
+func TestFeed_NoResetOnceWriteIsReplicated(t *testing.T) {
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
+		defer feed.Close()
+		follow := func() (changes int) {
+			for began := time.Now(); time.Since(began) < 20*time.Second; {
+				for _, e := range must.Get(feed.Next(t.Context(), time.Second))(t) {
+					if e.Reset {
+						t.Fatal("the feed was reset")
+					}
+					changes++
+				}
+			}
+			return changes
+		}
+
+		c.IsolateAndMarkDown(p[0], p[1:]...)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: 1}))(t)
+		if follow() == 0 {
+			t.Fatal("the feed did not deliver the unreplicated write")
+		}
+
+		c.HealAround(p[0], p[1:]...)
+		must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}))(t) // repairs the others
+		follow()
+		resumed := nodetest.KeyFollower{Cursor: feed.Cursor()}
+
+		expelNode(t, c, p[2], p[0])
+		follow()
+		resumed.Follow(t, p[1])
+	})
+}
+
+// A node that is receiving or giving up a key's partition still reads the key from a majority. Its feeds would otherwise
+// take every write during a rebalance for unreplicated, and those of backups would stall.
+func TestFeed_ReadsMajorityDuringRebalance(t *testing.T) {
+	for _, phase := range []ring.Phase{ring.PhaseCopy, ring.PhaseSwitch} {
+		nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+			key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+			feed := must.Get(p[3].Watch(key.Bucket, request.ChangeOptions{UntilNow: true}))(t)
+			defer feed.Close()
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+
+			state := p[0].Agent.ClusterState().Clone()
+			state.Version++
+			state.Change = &ring.Change{Applied: state.Version, Paused: true}
+			entry := &state.Layout[key.Position().Partition(state.Partitions)]
+			entry.Phase = phase
+			entry.Changed = state.Version
+			if others := []ring.NodeID{p[0].Self, p[1].Self, p[3].Self}; phase == ring.PhaseCopy {
+				entry.Next = others
+			} else {
+				entry.Former = others
+			}
+			raw := must.Get(state.Seal())(t).Raw()
+			for _, n := range p {
+				must.Do(t, n.Agent.Adopt(t.Context(), raw))
+			}
+
+			if events, err := feed.Next(t.Context(), 5*time.Second); len(events) == 0 || events[0].Key != key.Key {
+				t.Errorf("in phase %v: events %+v and error %v, want the put", phase, events, err)
+			}
+		})
+	}
+}
+
 // expelNode removes a node without its data, and waits until the operator's node no longer lists it.
 func expelNode(t *testing.T, c *nodetest.Cluster, lost, operator *nodetest.Node) {
 	t.Helper()

@@ -21,15 +21,13 @@ func (rp *Path) ReadQuorum(ctx context.Context, bucket, key string) (*causal.Obj
 	return rp.ReadObject(ctx, storage.Key{Bucket: bucket, Key: key}, request.ReadOptions{R: request.Quorum, Strict: request.On})
 }
 
-// ReadObject returns the merged object of a key, including its tombstones.
+// ReadObject returns the merged object of a key, including its tombstones. The options must select a strict read.
 func (rp *Path) ReadObject(ctx context.Context, key storage.Key, o request.ReadOptions) (*causal.Object, error) {
 	q, err := rp.NewRequest(key, o)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
-	defer cancel()
-	res, err := WithRetries(ctx, rp, q, rp.coordinateRead)
+	res, err := rp.readStrict(ctx, q)
 	if err != nil {
 		return nil, err
 	}
