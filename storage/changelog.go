@@ -47,6 +47,7 @@ type Changes struct {
 
 	mu            sync.Mutex
 	completeSince map[uint64]causal.Stamp // by change log ID, the time since which that log has every change
+	watermark     turnoverWatermark
 }
 
 // timestampPending is a placeholder for the start time of a write in flight that has not read the clock yet. It is
@@ -182,10 +183,7 @@ func (cs *Changes) logStart(number uint64, now causal.Stamp) (causal.Stamp, bool
 
 	from, known := cs.completeSince[number]
 	if t := cs.turnover.Load(); t != nil {
-		from = max(from, t.CompleteSince)
-		if number&logFlagLinearizable != 0 {
-			from = max(from, t.Linearizable.CompleteSince)
-		}
+		from = max(from, t.completeSince(number))
 	}
 	return max(from, causal.StampOf(now.Time().Add(-cs.retention()))), known
 }

@@ -33,6 +33,7 @@ func (cs *Changes) install(d *ring.State) error {
 	if old := cs.numbers.Load(); old != nil {
 		before = *old
 	}
+	cs.noteMissedRounds(d)
 	if len(after) > 0 {
 		cs.installTurnover(d)
 		if err := cs.installRenewals(d, isFirst || len(before) > 0); err != nil {

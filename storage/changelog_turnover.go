@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -23,7 +24,11 @@ type turnover struct {
 	Members  []ring.NodeID `json:"members"`
 	Replicas int           `json:"replicas"` // the size of the smallest serving replica set
 
+	// The embedded field is for the expiry logs. Releases up to 0.11.0 use it for the change logs too.
 	replacements
+	// Changes is for the change logs, whose events are dated by the turnoverWatermark. It is nil if one of those releases
+	// has saved the turnover.
+	Changes *replacements `json:"changes,omitempty"`
 	// Linearizable is for the expiry logs of linearizable buckets. There, a get replaces an expired value by a tombstone
 	// whose copies get no record, so a key counts as collected from the moment at which it expires.
 	Linearizable replacements `json:"linearizable,omitzero"`
@@ -38,19 +43,38 @@ type replacements struct {
 	CompleteSince causal.Stamp `json:"complete_since,omitempty"`
 }
 
+// ofChangeLogs returns the replacements that count for the change logs.
+func (t *turnover) ofChangeLogs() replacements { return *cmp.Or(t.Changes, &t.replacements) }
+
+// completeSince returns the time before which the members' logs with the given number may lack changes.
+func (t *turnover) completeSince(number uint64) causal.Stamp {
+	switch {
+	case number&logFlagLinearizable != 0:
+		return max(t.CompleteSince, t.Linearizable.CompleteSince)
+	case number&logFlagExpiries != 0:
+		return t.CompleteSince
+	}
+	return t.ofChangeLogs().CompleteSince
+}
+
+// turnoverTimes has the times that an event gets in the replacements of each kind of log.
+type turnoverTimes struct {
+	changes, expiries, linearizable causal.Stamp
+}
+
 // maxTurnoverLag is how far a reader may be behind when a majority of the replicas has changed, in a store that has
-// seen no later GC round. It covers the rounds in which the store took no part. A key is collected no sooner than a
-// minute after its last change, whatever grace_ms is or has been; half of that is left as a margin for clock skew.
+// seen no later GC round, unless the turnoverWatermark allows more. It covers the rounds in which the store took no part.
+// A key is collected no sooner than a minute after its last change, whatever grace_ms is or has been; half of that is
+// left as a margin for clock skew.
 const maxTurnoverLag = 30 * time.Second
 
 // NoteCollection records that a GC round may now purge keys. A reader that is behind this point resets once a majority
 // of the replicas has changed, even if wrong clocks have cut the grace period short.
 func (cs *Changes) NoteCollection() { cs.lastCollection.Store(uint64(cs.clock.hybrid.Next(0))) }
 
-// next returns the turnover after the store has installed cluster state d. The changes of all keys that have been
-// collected so far were logged before collectedBefore.
-func (t turnover) next(d *ring.State, collectedBefore, now causal.Stamp) turnover {
-	next := turnover{Replicas: d.Replicas, replacements: t.replacements, Linearizable: t.Linearizable}
+// next returns the turnover after the store of node self has installed cluster state d.
+func (t *turnover) next(d *ring.State, self ring.NodeID, times turnoverTimes) turnover {
+	next := turnover{Replicas: d.Replicas, replacements: t.replacements, Changes: new(t.ofChangeLogs()), Linearizable: t.Linearizable}
 	for _, m := range d.Members {
 		next.Members = append(next.Members, m.ID)
 	}
@@ -70,9 +94,15 @@ func (t turnover) next(d *ring.State, collectedBefore, now causal.Stamp) turnove
 		}
 	}
 
-	next.Linearizable.add(events, now, next.Replicas, d.Replicas)
-	if d.Reaping { // until the first GC round, every change has its copies
-		next.add(events, collectedBefore, next.Replicas, d.Replicas)
+	next.Linearizable.add(events, times.linearizable, next.Replicas, d.Replicas)
+	if !d.Reaping { // until the first GC round, every change has its copies
+		return next
+	}
+	next.add(events, times.expiries, next.Replicas, d.Replicas)
+
+	// A store that waits to join has no watermark. It might as well have started later, and then have seen no event.
+	if slices.Contains(t.Members, self) {
+		next.Changes.add(events, times.changes, next.Replicas, d.Replicas)
 	}
 	return next
 }
@@ -94,14 +124,24 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	if cs.turnover.Load() == nil {
 		cs.turnover.Store(cs.loadTurnover())
 		if cs.turnover.Load().Members != nil {
-			cs.NoteCollection() // the time of the previous process's last GC round is not saved
+			// The previous process has saved neither the time of its last GC round nor its watermark.
+			cs.NoteCollection()
+			cs.RaiseWatermark(0)
 		}
 	}
 
 	previous := cs.turnover.Load()
 	now := cs.clock.Time()
 	graceStart := causal.StampOf(now.Add(-maxTurnoverLag))
-	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())), causal.StampOf(now))
+	collectedBefore := max(graceStart, causal.Stamp(cs.lastCollection.Load()))
+
+	// The watermark is a second bound, so the earlier of the two suffices.
+	times := turnoverTimes{changes: collectedBefore, expiries: collectedBefore, linearizable: causal.StampOf(now)}
+	if watermark := cs.Watermark(); watermark != 0 {
+		times.changes = min(collectedBefore, causal.StampOf(cs.latestWriteTime(watermark)).Next())
+	}
+
+	next := previous.next(d, cs.partitions.self, times)
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return
 	}

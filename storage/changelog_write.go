@@ -75,19 +75,21 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 
 	var few [4]causal.Dot
 	dots := few[:0]
-	newest := causal.Stamp(0)
 	if !t.keepActor {
-		dots, newest = appendNewDots(dots, newest, t.prevObject, t.object)
+		dots = appendNewDots(dots, t.prevObject, t.object)
 		dots = appendConcurrentDots(dots, t.object)
 		dots = appendReversalDot(dots, t.prevObject, t.object)
 		dots = appendPinDot(dots, t.prevObject, t.object)
 	}
 	if t.hint != t.prevHint {
-		dots, newest = appendNewDots(dots, newest, t.prevHint.objectOrNil(), t.hint.objectOrNil())
+		dots = appendNewDots(dots, t.prevHint.objectOrNil(), t.hint.objectOrNil())
 	}
 	if len(dots) == 0 {
 		return 0, nil
 	}
+
+	newest := max(copyStamp(t.object), copyStamp(t.hint.objectOrNil()))
+	t.noteIfLate(newest)
 
 	at := t.log.at
 	count := t.store.Changes.seq.Add(1)
@@ -105,6 +107,15 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	return len(key) + len(value), b.Set(key, value, nil)
 }
 
+// copyStamp returns the write time to which the record of a copy of o is backdated. In a linearizable bucket, a get
+// replaces an expired value by a tombstone that keeps its timestamp but not its last renewal, so the ballot counts too.
+func copyStamp(o *causal.Object) causal.Stamp {
+	if o.Ballot() != 0 && o.Siblings[0].Tombstone {
+		return max(o.MaxStamp(), o.Ballot())
+	}
+	return o.MaxStamp()
+}
+
 // loggedVersion returns Change.Version for the transaction's records. It covers the whole object, not only the new
 // versions, because a consumer may have seen a concurrent one with a later timestamp.
 func (t *Tx) loggedVersion() causal.Stamp {
@@ -120,10 +131,10 @@ func (t *Tx) loggedVersion() causal.Stamp {
 const retentionSlack = 5 * time.Minute
 
 // appendNewDots appends the dots of the versions that a write adds to an object, given the object before (prev) and
-// after (next) the write. It also returns the highest timestamp of those versions, or newest if that is higher.
-func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Object) ([]causal.Dot, causal.Stamp) {
+// after (next) the write.
+func appendNewDots(dots []causal.Dot, prev, next *causal.Object) []causal.Dot {
 	if next == nil || next == prev {
-		return dots, newest
+		return dots
 	}
 	known := func(d causal.Dot) bool {
 		return prev != nil && prev.Generation == next.Generation && prev.Context.Covers(d)
@@ -134,20 +145,18 @@ func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Ob
 		for _, d := range next.Context.Dots() {
 			if !known(d) {
 				dots = append(dots, d)
-				newest = max(newest, next.Context.Stamp())
 			}
 		}
-		return dots, newest
+		return dots
 	}
 
 	for i := range next.Siblings {
 		s := &next.Siblings[i]
 		if !known(s.Dot) {
 			dots = append(dots, s.Dot)
-			newest = max(newest, s.Stamp)
 		}
 	}
-	return dots, newest
+	return dots
 }
 
 // appendReversalDot appends a dot if a proposal in a linearizable bucket replaces one that has lost. A feed may have
@@ -267,6 +276,11 @@ func (t *Tx) logRenewals(b *pebble.Batch) (size int, err error) {
 		revision := pair.now.LastRevision()
 		if !pair.now.IsRenewed() || revision == pair.old.LastRevision() {
 			continue
+		}
+
+		// Copies of a renewal are not backdated, but end when the expired value is collected.
+		if revision.Expiry != 0 {
+			t.noteIfLate(causal.StampOf(time.UnixMilli(revision.Expiry)))
 		}
 
 		key := changeKey(t.log.number, t.log.at, t.store.Changes.seq.Add(1))
