@@ -72,17 +72,45 @@ type Result struct {
 	Findings map[Verdict]*Finding
 }
 
+// FindAny returns the verdict of some state that has a cause, or the zero Verdict if the model can reach none, and the
+// number of states that it has visited. It finds no history, and so visits each state only once.
+func (m Model[S]) FindAny() (verdict Verdict, states int) {
+	isKnown := map[uint64]bool{}
+	var visit func(S)
+	visit = func(state S) {
+		key := m.Key(state)
+		if isKnown[key] || verdict.Cause != "" {
+			return
+		}
+		isKnown[key] = key != 0
+		states++
+
+		verdict = m.Check(state)
+		if verdict.Cause == "" {
+			m.Next(state, visit)
+		}
+	}
+
+	visit(m.Initial)
+	return verdict, states
+}
+
 // search is a depth-first search, because the frontier of a breadth-first one would not fit into memory.
 type search[S any] struct {
 	Model[S]
 	Result
-	depths map[uint64]int8 // the length of the shortest known history of each state
-	path   []S             // the history of the current state, which begins with the initial one
+	depths map[uint64]int // the length of the shortest known history of each state
+	path   []S            // the history of the current state, which begins with the initial one
 }
 
 // Explore visits every state that the model can reach.
 func (m Model[S]) Explore() Result {
-	s := &search[S]{Model: m, Result: Result{Findings: map[Verdict]*Finding{}}, depths: map[uint64]int8{}}
+	// The search for the shortest histories visits a state many times, so it runs only if there is something to report.
+	if verdict, states := m.FindAny(); verdict.Cause == "" {
+		return Result{States: states}
+	}
+
+	s := &search[S]{Model: m, Result: Result{Findings: map[Verdict]*Finding{}}, depths: map[uint64]int{}}
 	s.visit(m.Initial)
 	return s.Result
 }
@@ -91,11 +119,11 @@ func (s *search[S]) visit(state S) {
 	// A state is searched again if it is reached in fewer steps, so that the histories beyond it are the shortest too.
 	key := s.Key(state)
 	depth, isKnown := s.depths[key]
-	if isKnown && int(depth) <= len(s.path) {
+	if isKnown && depth <= len(s.path) {
 		return
 	}
 	if key != 0 {
-		s.depths[key] = int8(len(s.path))
+		s.depths[key] = len(s.path)
 	}
 
 	s.path = append(s.path, state)

@@ -45,6 +45,28 @@ func TestExplore_ContinuesPastAllowedVerdict(t *testing.T) {
 	}
 }
 
+// A model without findings has each state checked once, although shorter histories lead to it later.
+func TestExplore_ChecksCorrectStateOnce(t *testing.T) {
+	model := counterModel(nil)
+	checks := 0
+	model.Check = func(int) Verdict {
+		checks++
+		return Verdict{}
+	}
+
+	if result := model.Explore(); result.States != 10 || checks != 10 || len(result.Findings) != 0 {
+		t.Errorf("%d checks, result %+v; want one check of each of 10 states, and no finding", checks, result)
+	}
+}
+
+// No state is visited after a finding, whose verdict a correct state would otherwise replace.
+func TestFindAny_StopsAtFinding(t *testing.T) {
+	loss := Verdict{Cause: "loss"}
+	if verdict, states := counterModel(map[int]Verdict{2: loss}).FindAny(); verdict != loss || states != 3 {
+		t.Errorf("verdict %+v after %d states, want %+v after 3", verdict, states, loss)
+	}
+}
+
 type errorRecorder struct {
 	testing.TB
 	errors []string
