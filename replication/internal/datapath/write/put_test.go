@@ -215,7 +215,8 @@ func TestPut_BackgroundLimitReached(t *testing.T) {
 
 // A full send queue is a local problem, and does not mark the peer down.
 func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
-	nodetest.RunWithEnv(t, 3, nodetest.Env{Write: limitBandwidth, Queue: 1 << 20}, func(t *testing.T, c *nodetest.Cluster) {
+	// A new node admits 1 MiB of puts at once. A queue of that size would overflow only while its connection is being dialed.
+	nodetest.RunWithEnv(t, 3, nodetest.Env{Write: limitBandwidth, Queue: 512 << 10}, func(t *testing.T, c *nodetest.Cluster) {
 		previous, p, _ := c.NthKey(0)
 		var rejected atomic.Int64
 		var puts sync.WaitGroup
