@@ -1,12 +1,16 @@
 package storage
 
 import (
+	"bufio"
 	"errors"
 	"io"
 	"math/rand/v2"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -275,4 +279,38 @@ func TestCheckpoint_CorruptFile(t *testing.T) {
 	if known == 0 {
 		t.Error("no tree was restored from any file")
 	}
+}
+
+// Release 0.11.0 counts hidden duplicates, so its trees and usage are not restored, after a clean shutdown or a crash. It
+// accepts only a header of eight bytes and the block kind 'l', and so restores none of ours.
+func TestCheckpoint_CountsOfOlderReleaseIgnored(t *testing.T) {
+	const oldKind, oldHeaderSize = 'l', 8
+	runWithStore(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
+		synctest.Wait()
+		header := must.Get(s.db.get(leafLogHeaderKey))(t)
+		must.Do(t, s.db.pebble.Set(leafLogHeaderKey, header[:oldHeaderSize], pebble.Sync))
+		checkBuiltTrees(t, crashed(t, s, fs), 0)
+
+		// Rewrite the checkpoint as that release would have written it.
+		mustClose(t, s)
+		r := &checkpointReader{file: bufio.NewReader(strings.NewReader(checkpointContents(t, fs))), start: s.engine.startCount}
+		file := must.Get(fs.Create(s.checkpointPath(), "test"))(t)
+		w := &checkpointWriter{file: bufio.NewWriter(file), start: s.engine.startCount}
+		trees := 0
+		for block, err := r.readBlock(); err == nil; block, err = r.readBlock() {
+			if block[0] == blockKindTree {
+				block[0] = oldKind
+				trees++
+			}
+			w.writeBlock(block)
+		}
+		must.Do(t, errors.Join(w.file.Flush(), file.Close()))
+		if trees != testPartitions {
+			t.Fatalf("the checkpoint has %d trees", trees)
+		}
+
+		s = openTestStore(t, fs, smallMemTable)
+		checkUsage(t, s, 0)
+		checkBuiltTrees(t, s, 0)
+	})
 }

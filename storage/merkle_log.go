@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -32,6 +33,12 @@ var (
 	leafCheckpointPrefix = []byte{byte(sectionLeafLog), 1}
 	leafRecordPrefix     = []byte{byte(sectionLeafLog), 2}
 )
+
+// leafLogHeader returns the header of the run with the given start count. It ends with the rules by which the leaves count
+// objects, so that a release with other rules rejects the log; see blockKindTree.
+func leafLogHeader(startCount uint64) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, startCount), blockKindTree)
+}
 
 func leafCheckpointKey(p ring.Partition) []byte {
 	return binary.BigEndian.AppendUint32(leafCheckpointPrefix[:2:2], uint32(p))
@@ -178,7 +185,7 @@ func (ts *Trees) openLog(b *pebble.Batch) error {
 	log := &ts.commits.leafLog
 	log.room.Add(ts.minLogBytes())
 	header, err := ts.db.get(leafLogHeaderKey)
-	valid := len(header) == 8 && binary.BigEndian.Uint64(header) == ts.engine.startCount-1
+	valid := bytes.Equal(header, leafLogHeader(ts.engine.startCount-1))
 	if valid {
 		err = ts.replayLog(log)
 	}
@@ -191,7 +198,7 @@ func (ts *Trees) openLog(b *pebble.Batch) error {
 			return err
 		}
 	}
-	return b.Set(leafLogHeaderKey, binary.BigEndian.AppendUint64(nil, ts.engine.startCount), nil)
+	return b.Set(leafLogHeaderKey, leafLogHeader(ts.engine.startCount), nil)
 }
 
 // minLogBytes is the least size at which the leaf log is truncated. By default it holds 100,000 to 280,000 writes.
@@ -343,7 +350,7 @@ func (ts *Trees) truncateLog(l *partitionTable, saved map[*merkleTree]bool, seq 
 	b := ts.db.pebble.NewBatch()
 	var header []byte
 	if !ts.reader.corruptions.any() {
-		header = binary.BigEndian.AppendUint64(nil, ts.engine.startCount)
+		header = leafLogHeader(ts.engine.startCount)
 	}
 	err := errors.Join(setOrDelete(b, leafLogHeaderKey, header), ts.db.deleteRange(b, leafRecordPrefix, leafRecordKey(seq)))
 	for i := range l.states {
