@@ -65,16 +65,21 @@
 // see what was deleted. Expiry does depend on clocks, all of which may be wrong, so an expired value
 // is collected only under two further conditions. The leader's clock must have shown the value as
 // expired throughout a full grace period of uptime (see expiryHorizon), and the value must also have
-// expired by the clock of every other replica.
+// expired by the clock of every other replica. A new store continues the count of another member, so
+// that a cluster whose nodes are replaced every day collects too.
 //
-// # Linearizable keys
+// # Two-step purges
 //
-// A read takes an absent key as chosen, although the purged object may never have been. A proposal
-// with a higher ballot that derives from an older value must therefore not outlive it. Step 2
-// invalidates those in flight, and the prepare step is repeated after step 3 to find any that has
-// arrived before. Every later proposal has read the object. So that it reads no value whatever its
-// coordinator's clock shows, only tombstones are purged: a round reclaims an expired value, and
-// leaves its tombstone to the next.
+// A replica can miss the purge step, and the key can be written again before repair has run. That is harmless if every part
+// of a dead object is dead too, which does not hold for a document that has expired as a whole: the new write can supersede
+// its expiry entry, but not the fields of another actor. A round therefore only reduces such a document to tombstones,
+// after a second comparison, and the next round purges those.
+//
+// The same holds for a linearizable key, for another reason. A read takes an absent key as chosen, although the purged
+// object may never have been. A proposal with a higher ballot that derives from an older value must therefore not
+// outlive it. Step 2 invalidates those in flight, and the prepare step is repeated after step 3 to find any that has
+// arrived before. Every later proposal has read the object. So that it reads no value whatever its coordinator's clock
+// shows, only tombstones are purged: a round reclaims an expired value, and leaves its tombstone to the next.
 //
 // # Disk space
 //
@@ -97,6 +102,41 @@
 // repeats the prepare step after step 3, because a newer entry from such an actor may have arrived
 // just before step 2.
 //
+// # Keys that are in use
+//
+// Those tasks need equal digests, and so a key at rest. A live key that is written all the time or has a TTL is trimmed
+// instead, once it has enough obsolete actors, an old pin, or enough old entries in one counter (task.go). A trim is an
+// ordinary round with both comparisons, but it compares only the writes before a cutoff, which lies a minute back.
+//
+// An actor is writing if it has a recent operation from the cutoff or later. A pin or counter entry is old if it precedes the
+// cutoff by causal.PinHorizon. The obsolete records are the old pins, and the actors that have no sibling, recent operation
+// or other pin. A key that hides a duplicate has none.
+//
+//  1. Replicas compare causal.Object.DigestBefore, which hashes the obsolete records and the version vector, without the
+//     counters of the writing actors. Equal digests mean that all replicas have seen the same writes before the cutoff: an
+//     actor's counters are equal, or else each replica has one of its later writes, and thus all that precede it.
+//
+//  2. Each replica drops the obsolete records. No actor's versions return, because every replica covers its dots and stores
+//     none of them, and step 2 of the round has excluded hints and objects in flight. No duplicate is revealed, because
+//     every attempt of an old pin's write precedes the cutoff, so all replicas have seen it, and none of them hides one.
+//
+//  3. For ten seconds, a replica also removes those records from whatever it stores for the key, because messages in flight
+//     and the contexts of clients would restore them at once (storage.Tx.KeepTrimmed). The leader trims last, because a
+//     replica votes against a conditional write that lacks one of its actors. Safety depends on neither.
+//
+//  4. The leader alone folds the old entries that share a path and an expiry, unless their actor is live or writing. Each
+//     increment then counts once. Those actors have no hint, and equal counters at the second comparison, so none has a later
+//     entry. Every duplicate of their increments precedes the cutoff, so the leader sees it. And the fold's dot changes the
+//     digest, so no other fold begins until all replicas have this one. Only a later round drops the folded actors.
+//
+//  5. A fold undoes no removal or renewal. A replica that has removed or renewed the counters first meets their fold in a
+//     causal.Join, which drops the fold or gives it the renewal. The result covers the fold's dot, or has that dot with a
+//     later renewal, and so wins every further merge. A removal of only some of the counters leaves the whole fold.
+//
+// A grace period under twice causal.PinHorizon makes counter entries old after half of it, but never pins. A replica of
+// release 0.11.0 or older compares its whole digest, which never matches, so nothing is trimmed until all replicas of a key
+// have been upgraded. Nothing is dropped by age or size alone, and Report shows a key that cannot be trimmed.
+//
 // # Dropped buckets
 //
 // Dropping a bucket is a single edit of the cluster state. A node that has installed that state no
@@ -111,4 +151,10 @@
 // No data can reappear in a range that has been scanned. Every write checks the cluster state under
 // the key lock, and the purge starts only after the store has passed through all key locks with the
 // new state.
+//
+// # Tests
+//
+// round_test.go and epoch_checks_test.go check the steps of a round. trim_test.go and lifetimes_test.go run trims, folds and
+// expiry on whole nodes, and the search of lifetimes in package write checks the decisions of task.go in every short
+// schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
 package gc

@@ -61,6 +61,30 @@ func TestExpiryHorizon_SurvivesRestart(t *testing.T) {
 	})
 }
 
+// A new store continues the most advanced count of the other members, so that it need not run for a grace period itself.
+func TestExpiryHorizon_NewStoreContinuesCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grace = time.Hour
+		c := newCluster(t)
+		c.Install(c.Next(func(d *ring.State) { d.Settings.GraceMillis = grace.Milliseconds() }))
+		k := c.defaultKey()
+		k.storeOnReplicas(t, expiringObject(time.Minute))
+
+		// One member has seen the value expired for a whole period, and another has only begun to count.
+		k.replicas[1].updateHorizon(grace)
+		time.Sleep(2 * time.Minute)
+		k.replicas[2].horizonUpdated = time.Now()
+		k.replicas[2].updateHorizon(grace)
+		time.Sleep(grace)
+		k.replicas[2].updateHorizon(grace)
+
+		leader := k.replicas[0]
+		if err := leader.runPass(); err != nil || leader.hasKey(t, k) {
+			t.Errorf("the new leader has not collected the value: %v, with the horizon %+v", err, leader.horizon)
+		}
+	})
+}
+
 // A value is not collected while the leader's clock is a year ahead and the other replicas' clocks are correct.
 func TestExpiry_NeedsAllReplicaClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

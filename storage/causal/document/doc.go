@@ -12,7 +12,7 @@
 //	r register    n|"/note"         "ring twice"            all entries at or below the path
 //	m set member  n|"/coupons"      "X"                     the entries of the same member
 //	c counter     n|"/items/apple"  2 and its operations    the entry of the same actor
-//	f fold        n|"/items/apple"  dots, then as counter   nothing; see Shrink
+//	f fold        n|"/items/apple"  dots, then as counter   nothing; see fold.go
 //	e expiry      none                                      the document's expiry entries; see causal.Lifetimes
 //
 // n| is a uvarint length prefix. After the path, a register or member contains JSON. A counter contains its sum,
@@ -26,6 +26,9 @@
 // Concurrent writes can leave entries of different types at one path, and a read returns the type that was written
 // last. Counters are added to a register that holds an integer, and members are appended to a register that holds an
 // array.
+//
+// The entries of one number share their expiry, or a counter would lose what retired actors have added. An increment with a
+// TTL renews the others, and one without inherits their expiry. Only a register that was set without a TTL keeps none.
 //
 // # Document expiry
 //

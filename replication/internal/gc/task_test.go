@@ -1,0 +1,66 @@
+package gc
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// A trim drops a pin or folds a counter only if its horizon precedes the cutoff, because the replicas have been compared only
+// up to there. A short grace period brings folds forward, but never the loss of a pin.
+func TestTask_TrimWaitsForHorizon(t *testing.T) {
+	const day = 24 * time.Hour
+	counters := counterDocument(t, 6)
+	o := counters.Pin(causal.OpID{6, 1}, 0)
+
+	for name, tc := range map[string]struct {
+		age, grace    time.Duration
+		entries, pins int
+	}{
+		"horizon after the cutoff":  {causal.PinHorizon + pruneDelay - time.Second, day, 6, 1},
+		"horizon before the cutoff": {causal.PinHorizon + pruneDelay + time.Second, day, 1, 0},
+		"within a short grace":      {time.Minute - time.Second, time.Minute, 6, 1},
+		"after a short grace":       {time.Minute + time.Second, time.Minute, 1, 1},
+	} {
+		criteria := Criteria{Now: longAgo.Time().Add(tc.age), Grace: tc.grace, Replicas: 3, CanFold: true}
+		task, isDue := criteria.TrimTask(o)
+		next := must.Get(task.Apply(o, Round{Grace: tc.grace, IsLeader: true}))(t)
+		if len(next.Siblings) != tc.entries || next.CountPins() != tc.pins || isDue != (next != o) {
+			t.Errorf("%s: due = %t, with %d entries and %d pins; want %d and %d", name, isDue, len(next.Siblings), next.CountPins(), tc.entries, tc.pins)
+		}
+		if other := must.Get(task.Apply(o, Round{Grace: tc.grace}))(t); len(other.Siblings) != 6 {
+			t.Errorf("%s: a replica has folded although it is not the leader", name)
+		}
+	}
+}
+
+// A document at rest is pruned if it has records of a retry, although it expires. It is left to a trim if its counters
+// expire, because pruning would not fold them.
+func TestTask_AtRest(t *testing.T) {
+	criteria := Criteria{Now: time.Now(), Grace: time.Hour, Replicas: 3, CanFold: true}
+	expiring := func(counters int) *causal.Object {
+		o := counterDocument(t, counters)
+		for i := range o.Siblings {
+			o.Siblings[i].Expiry = criteria.Now.Add(time.Hour).UnixMilli()
+		}
+		return o
+	}
+
+	for name, tc := range map[string]struct {
+		object *causal.Object
+		want   Task
+		exists bool
+	}{
+		"nothing to prune":      {counterDocument(t, 1), Task{Prune: true}, false},
+		"counters":              {counterDocument(t, 5), Task{Prune: true, Fold: true}, true},
+		"expiring":              {expiring(1), Task{}, true},
+		"expiring, with a pin":  {expiring(1).Pin(causal.OpID{1, 1}, 0), Task{Prune: true}, true},
+		"expiring counters too": {expiring(5).Pin(causal.OpID{1, 1}, 0), Task{}, false},
+	} {
+		if got, exists := criteria.TaskAtRest(tc.object); got != tc.want || exists != tc.exists {
+			t.Errorf("%s: got %+v, %t; want %+v, %t", name, got, exists, tc.want, tc.exists)
+		}
+	}
+}
