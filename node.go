@@ -81,7 +81,9 @@ type Node struct {
 // with an Expect of at most 1, whose cluster has no other member. For any other node, Open returns once it is
 // listening, so that the program can go on to open its peers; use [Node.Ready] to wait until it can serve requests.
 // If Options.Gossip has no host and the machine has several addresses, Open first waits up to 30 seconds for a name in
-// Join to resolve, which shows the address to advertise.
+// Join to resolve, which shows the address to advertise. If a member of a larger cluster has crashed less than two seconds
+// ago, Open waits for the rest of that time, so that the node's timestamps are not in the future. That wait takes at most
+// a quarter of the time until the deadline of ctx.
 //
 // Open returns [ErrLocked] if another node is using dir, [ErrFormat] if dir was written by a newer version,
 // [ErrStoreFailed] on a disk failure, and [ErrBadOptions] if dir is empty or the options are invalid. If it cannot
@@ -233,7 +235,33 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("open %s: %w", dir, err)
 	}
+	if n.awaitWallClock(ctx) != nil {
+		ctx = context.WithoutCancel(ctx) // without the wait, the node would have opened in time
+	}
 	return n.listen(ctx)
+}
+
+// maxClockLead is a little more than the hybrid clock's lead after a crash. A longer lead means that the wall clock has
+// been set back, and can take any time to pass.
+const maxClockLead = 3 * time.Second
+
+// awaitWallClock waits until the wall clock has reached the upper bound from which the hybrid clock has resumed after a
+// crash. Until then, this node's timestamps would be in the future, and win against the later writes of its peers. The
+// node does not listen yet, so they still treat it as down.
+//
+// The wait leaves three quarters of the time until the deadline of ctx for the rest of the start.
+func (n *Node) awaitWallClock(ctx context.Context) error {
+	state := n.clusterState()
+	hasPeers := state != nil && len(state.Members) > 1
+	wait := n.store.Clock.Time().Sub(n.opts.Seams.Clock.Now())
+	if !hasPeers || wait <= 0 || wait > maxClockLead {
+		return nil
+	}
+
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/4)
+	}
+	return clock.Sleep(ctx, n.opts.Seams.Clock, wait)
 }
 
 // listen binds the listeners, builds the components that serve them and starts serving. Serving starts last because the

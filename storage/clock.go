@@ -14,7 +14,7 @@ import (
 )
 
 // Clock is the store's hybrid logical clock. It persists an upper bound ahead of the timestamps that it issues and
-// resumes from that bound after a restart.
+// resumes from that bound after a restart. A clean shutdown lowers the bound to the time at which the clock has stopped.
 //
 // The bound has no fsync of its own. It is written to the WAL ahead of the write that needs it, and that write's fsync
 // makes both durable. A crash therefore never leaves a write in this store without its bound. A timestamp that the
@@ -46,6 +46,7 @@ func (c *Clock) open(ctx context.Context) error {
 		return err
 	}
 	c.hybrid = clock.NewHybrid(c.engine.opts.Clock, causal.Stamp(saved))
+	c.engine.stopClock = c.hybrid.Stop
 
 	bound, _ := c.hybrid.NeedsExtension()
 	if err := c.writeBound(bound); err != nil {

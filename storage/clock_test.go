@@ -40,6 +40,26 @@ func TestClock_Monotonic(t *testing.T) {
 	}
 }
 
+// After a clean shutdown, the clock resumes where it has stopped, even if the wall clock has been set back.
+func TestClock_CleanShutdownStoresExactTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, c := vfs.NewMem(), &offsetClock{}
+		for _, step := range []time.Duration{0, -time.Hour} {
+			s := openTestStore(t, fs, Options{Clock: c})
+			mustPut(t, s, testKey(1), nil)
+			last := s.Clock.Now()
+			c.by.Add(int64(step))
+			must.Do(t, s.Close())
+
+			s = openTestStore(t, fs, Options{Clock: c})
+			if now := s.Clock.Now(); now != last {
+				t.Errorf("with a step of %v, the clock has stopped at %d and resumes at %d", step, last, now)
+			}
+			must.Do(t, s.Close())
+		}
+	})
+}
+
 // offsetClock is a clock that a test can move forward.
 type offsetClock struct {
 	clock.System

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/workerpool"
+	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/internal/disk"
 )
 
@@ -30,6 +31,8 @@ type engine struct {
 	onFail          func(error)     // called when the store fails; set before Pebble is opened
 	beforeClose     func() error    // called by Close before the clean shutdown record is written
 	onCleanShutdown func()          // called by Close once the clean shutdown record is durable
+
+	stopClock func() causal.Stamp // stops the hybrid clock and returns its last timestamp; nil until the clock is open
 
 	dir           string          // the store's path, for use in messages
 	directory     *disk.Directory // nil until the directory is locked
@@ -196,13 +199,25 @@ func (e *engine) closePebble() (err error) {
 	if e.startCount > 0 && !e.fault.Failed() {
 		err = e.beforeClose()
 		if err == nil {
-			err = e.db.pebble.Set(metaKey(metaStopped), binary.BigEndian.AppendUint64(nil, e.startCount), pebble.Sync)
+			err = e.recordShutdown()
 		}
 		if err == nil && !e.fault.Failed() {
 			e.onCleanShutdown()
 		}
 	}
 	return errors.Join(err, e.db.pebble.Close())
+}
+
+// recordShutdown writes the record of a clean shutdown, and the hybrid clock's last timestamp as its upper bound. If the
+// latter is lost, the clock resumes from the earlier bound, which is higher.
+func (e *engine) recordShutdown() error {
+	if e.stopClock != nil {
+		bound := binary.BigEndian.AppendUint64(nil, uint64(e.stopClock()))
+		if err := e.db.pebble.Set(metaKey(metaClock), bound, pebble.NoSync); err != nil {
+			return err
+		}
+	}
+	return e.db.pebble.Set(metaKey(metaStopped), binary.BigEndian.AppendUint64(nil, e.startCount), pebble.Sync)
 }
 
 // awaitUnlessStuck waits for the given channel and reports whether it was closed. Once the store has failed, it gives

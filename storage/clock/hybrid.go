@@ -19,8 +19,7 @@ type Hybrid struct {
 
 // The clock persists an upper bound on its timestamps, from which it resumes after a restart. The bound is set
 // reserveAhead past the wall clock, and is extended when less than minReserve remains. A shorter lead would need more
-// fsyncs. A lead longer than a typical restart would make a restarted node timestamp its puts in the future, and in LWW
-// buckets they would win over later writes.
+// fsyncs. A longer one would delay the start after a crash, when a node waits for its wall clock to reach the bound.
 const (
 	reserveAhead = 2 * time.Second
 	minReserve   = time.Second
@@ -77,6 +76,16 @@ func (h *Hybrid) NeedsExtension() (bound causal.Stamp, short bool) {
 		return max(causal.StampOf(wall.Add(d)), h.last+causal.StampOf(time.UnixMilli(whenAhead.Milliseconds())))
 	}
 	return ahead(reserveAhead, reserveWhenAhead), h.bound < ahead(minReserve, reserveWhenAhead/2)
+}
+
+// Stop lowers the upper bound to the current timestamp, and returns it. The owner may persist it in place of the earlier
+// bound, so that the next process does not start ahead of the wall clock. It must not call Extend afterwards.
+func (h *Hybrid) Stop() causal.Stamp {
+	wall := causal.StampOf(h.clock.Now())
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.bound = min(max(h.last, wall), h.bound)
+	return h.bound
 }
 
 // Extend raises the upper bound on the clock's timestamps. A lower one is ignored. The caller must not rely on a

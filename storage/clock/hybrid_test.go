@@ -103,7 +103,7 @@ type restartModel struct {
 	last  causal.Stamp // highest timestamp observed
 }
 
-// The clock never goes backwards under random wall clock jumps and crashes.
+// The clock never goes backwards under random wall clock jumps, crashes and clean shutdowns.
 func TestHybrid_MonotonicAcrossRestarts(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		d := &restartModel{wall: manualClock{now: unixMilli(1_000_000)}}
@@ -126,6 +126,12 @@ func TestHybrid_MonotonicAcrossRestarts(t *testing.T) {
 			},
 			"extend": func(*rapid.T) { d.clock.Extend(d.saved) },
 			"crash":  func(*rapid.T) { d.clock = NewHybrid(&d.wall, d.saved) },
+			"stop": func(t *rapid.T) {
+				d.saved = d.clock.Stop()
+				d.wall.now = d.wall.now.Add(time.Second)
+				d.observe(t, d.clock.Now(), 0)
+				d.clock = NewHybrid(&d.wall, d.saved)
+			},
 		})
 	})
 }
