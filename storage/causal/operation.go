@@ -11,7 +11,21 @@ import (
 )
 
 // OpID identifies a client operation, and makes retries idempotent. The zero value means none.
+//
+// The last 15 bytes identify the client's write. The first counts its follow-ups, modulo 256 and from an arbitrary start: a
+// coordinator increments it whenever it writes again over versions that it had missed. That is a stored format.
 type OpID [16]byte
+
+// FollowUp returns the ID of the next follow-up of the write.
+func (op OpID) FollowUp() OpID {
+	op[0]++
+	return op
+}
+
+// IsSameWrite reports whether two IDs belong to one client's write or its follow-ups.
+func (op OpID) IsSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byte(other[1:]) }
+
+func (op OpID) isSameWrite(other OpID) bool { return op.IsSameWrite(other) }
 
 // NewOpID derives an OpID from the client's operation ID, the request method and the body, so that reusing an ID for a
 // different request yields a different operation. secret prevents clients from choosing the result.

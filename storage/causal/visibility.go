@@ -12,13 +12,8 @@ import (
 //
 //	A version is hidden only by another version of its write that is dated after everything that it has replaced.
 //
-// No write is then lost. Suppose that v was replaced by w, and w is not visible. Either w was replaced too, and is dated
-// after v because the hybrid clock dates a version after all that it replaces. Or w is hidden, and a version of its write
-// that is dated after v was replaced. Timestamps therefore rise strictly along the chain of replaced versions, which must
-// end at a visible value or a delete. The proof depends on no clock, and on no memory, because a key that has forgotten a
-// version only hides less.
-//
-// The price is that a replaced value stays visible if its other version has replaced a newer write.
+// "Hiding a duplicate" in the package comment says why no write is then lost, and at what price.
+// docs/protocol-retries.md has the full proof.
 //
 // Versions that were written below format level 9, or by release 0.10.0, do not record what they have replaced. Two rules
 // remain only for such stored data: isLastOfCycle, and that a read never hides all siblings.
@@ -26,7 +21,7 @@ import (
 // recordReplaced notes that s replaces another sibling. An earlier version of its own write is no loss, but what that
 // version has replaced would be.
 func (s *Sibling) recordReplaced(old *Sibling) {
-	if old.Op.isSameWrite(s.Op) {
+	if old.Op.IsSameWrite(s.Op) {
 		s.Replaced = max(s.Replaced, old.Replaced)
 	} else {
 		s.Replaced = max(s.Replaced, old.Stamp)
@@ -173,7 +168,7 @@ func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 		}
 	}
 	for _, pin := range o.Pins {
-		canHide := o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && pin.Stamp > s.Replaced
+		canHide := o.Policy == Siblings && pin.Op.IsSameWrite(s.Op) && pin.Stamp > s.Replaced
 		if canHide && o.isPinSuperseded(pin) {
 			return pin.Stamp, true
 		}
@@ -191,7 +186,7 @@ func (o *Object) isLastOfCycle(s Sibling) bool {
 	duplicate, _ := o.supersededDuplicate(s)
 	return slices.ContainsFunc(o.Siblings, func(t Sibling) bool {
 		isOlder := cmp.Or(cmp.Compare(t.Stamp, s.Stamp), t.Dot.Compare(s.Dot)) < 0
-		if !isOlder || t.Stamp <= duplicate || t.Op.isSameWrite(s.Op) || t.Dot.Actor == s.Dot.Actor {
+		if !isOlder || t.Stamp <= duplicate || t.Op.IsSameWrite(s.Op) || t.Dot.Actor == s.Dot.Actor {
 			return false
 		}
 		otherDuplicate, found := o.supersededDuplicate(t)

@@ -114,6 +114,36 @@
 //
 // Linearizable buckets and throttled bulk requests use no units.
 //
+// # Files
+//
+//	path.go              Path, Operation, and the phases of an attempt
+//	request.go           the request; validate.go builds it, and forward.go converts it to the header that is forwarded
+//	plan.go              the protocol, quorum and preceding read of a write (no I/O)
+//	preceding_read.go    that read
+//	prepare_round.go     the first phase of a write with a ballot
+//	mutation.go          the next object (no I/O); proposal.go has that of a linearizable key
+//	local.go             the local commit
+//	clock.go             the waits for the durable bounds of timestamps and ballots
+//	targets.go           the replicas and fallbacks that a write is sent to
+//	round.go             the fan-out, until enough have acknowledged; late_acks.go handles the others
+//	outcome.go           what the attempts may have stored
+//	receipt.go           the response
+//	step_aside.go        interrupts the attempts of a node that steps aside
+//
+//	quorum.go            a plain write; quorum_group.go has its group commit
+//	voted.go             a condition with one winner; single_replica.go has the case without a rival
+//	register.go          a linearizable key; register_group.go has its group commit, and register_read.go its reads
+//	unit.go              a unit of puts; unit_queue.go forms one of single puts, and voted_unit.go has a unit of creates
+//
+//	retried.go           deadlines, the dates of pins, and the order of a resent batch
+//	follow_up.go         runs the further writes that the acks of the first make necessary, which are:
+//	missed_versions.go     a second version, over those that the coordinator had missed
+//	renew_race.go          a renewal, after a race with a read-modify-write
+//	inherited_writes.go  the conditional writes that this node has built on, for their retries after a failover
+//	undecided.go         the conditional writes that are stored, but have not won their votes
+//	key_lock.go          a fair lock for each contended key
+//	turns.go             the order in which the optimistic updates of such a key read
+//
 // # Tests
 //
 //   - Retried writes: lost_write_test.go runs on whole nodes the schedules in which hiding a duplicate could lose a

@@ -37,7 +37,7 @@ func (wp *Path) runFollowUps(ctx context.Context, w *Operation, acks *ackSummary
 		w = w.derive(next.req)
 		q := &quorumWrite{writes: wp, read: next.read}
 		err = q.storeVersion(ctx, w, next.apply)
-		if !q.local.effect.isApplied || q.local.effect.addedCopy {
+		if !q.local.effect.isApplied || q.local.effect.addedSecondVersion {
 			q.local.op = causal.OpID{} // the object has no record under the ID of the follow-up
 		}
 		if err == nil {

@@ -79,14 +79,14 @@ func TestReplaceOlder_Limits(t *testing.T) {
 	}
 }
 
-// A retry finds only the hidden copy of its put. It must not remove the write that has replaced the original, even if the
-// key has forgotten the original's operation.
+// A retry finds only the hidden second version of its put. It must not remove the write that has replaced the first, even if
+// the key has forgotten that operation.
 func TestRepeat_OriginalIsReplaced(t *testing.T) {
 	m := missedPut(t, 100, 1)
 	first, _ := m.read.Find(m.req.opID)
-	copied := m.addCopy(m.read, causal.Context{}, causal.Dot{Actor: 1, Counter: 9}, first.Stamp+9)
+	linked := m.addSecondVersion(m.read, causal.Context{}, causal.Dot{Actor: 1, Counter: 9}, first.Stamp+9)
 	later := m.read.Put(causal.Write{Dot: causal.Dot{Actor: 3, Counter: 1}, Stamp: first.Stamp + 1, Op: causal.OpID{0, 2}, Value: []byte("z")})
-	m.read = causal.Join(copied, later)
+	m.read = causal.Join(linked, later)
 	m.read.Ops = nil
 
 	w := &Operation{req: *m.req}
@@ -114,7 +114,7 @@ func TestRepeat_OtherCoordinatorHasPinnedCopy(t *testing.T) {
 		}
 
 		next = next.Put(causal.Write{Dot: causal.Dot{Actor: 4, Counter: 1}, Stamp: next.MaxStamp().Next(), Op: causal.OpID{0, 2}, Seen: &causal.Seen{}, Tombstone: true})
-		if live := next.Live(0); len(live) != 1 || !isSameWrite(live[0].Op, first.Op) {
+		if live := next.Live(0); len(live) != 1 || !live[0].Op.IsSameWrite(first.Op) {
 			t.Errorf("level %d: the key shows %+v, want only the put", level, live)
 		}
 	}

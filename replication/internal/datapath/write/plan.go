@@ -23,8 +23,8 @@ type precedingRead int
 
 const (
 	noRead precedingRead = iota
-	// readUnlessLeased reads a majority unless leases show that the local copy is current. The write proceeds on the
-	// local copy if that read fails, unless Plan.failsWithoutMajority is set.
+	// readUnlessLeased reads a majority unless leases show that the local object is current. The write proceeds on the
+	// local object if that read fails, unless Plan.failsWithoutMajority is set.
 	readUnlessLeased
 	// readRequired reads R nodes, because the write acts on what they store.
 	readRequired
@@ -49,7 +49,7 @@ type Plan struct {
 
 	params               placement.Params
 	read                 precedingRead
-	needsCurrentCopy     bool // a readRequired from a minority does not suffice
+	needsCurrentObject   bool // a readRequired from a minority does not suffice
 	failsWithoutMajority bool // the write fails if its read of a majority does
 	isDatedByRead        bool // its version has the timestamp at which its read began
 	isStrictForCondition bool // params is strict although neither the client nor the settings request that
@@ -127,20 +127,20 @@ func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 		return plan, nil
 	}
 
-	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
+	// A stale object may lack both an earlier attempt of the write and the writes that have replaced it.
 	mayBeCompleted := req.needsDuplicateCheck && hasMajority
 
-	// Every write to a document depends on the coordinator's copy. On a stale one, a set would leave the counters that it
+	// Every write to a document depends on the coordinator's object. On a stale one, a set would leave the counters that it
 	// has missed, an increment would restore a sum that was dropped, and a put would skip a field that seems unchanged.
 	editsDocument := hasDocuments(in.bucket) && hasMajority
 
-	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || editsDocument
+	plan.needsCurrentObject = needsCurrentObject(req, in.bucket) || mayBeCompleted || editsDocument
 
-	// On a copy that has missed a renewal, a delete would record that the key had expired.
+	// On an object that has missed a renewal, a delete would record that the key had expired.
 	if req.isDelete() && hasMajority && recordsRemovals(in.bucket, in.level) {
-		plan.needsCurrentCopy = true
+		plan.needsCurrentObject = true
 	}
-	if plan.read == noRead && plan.needsCurrentCopy {
+	if plan.read == noRead && plan.needsCurrentObject {
 		plan.read = readUnlessLeased
 	}
 	plan.params = params.WithSecondSet(in.secondReplicas)
@@ -167,10 +167,10 @@ func actsOnCurrentValue(req *writeRequest) bool {
 	return req.op == datapath.OpRenew || req.isDelete() && req.clientContext == nil
 }
 
-// needsCurrentCopy reports whether the write is conditional, or writes to a JSON CRDT with a causal context. In that
+// needsCurrentObject reports whether the write is conditional, or writes to a JSON CRDT with a causal context. In that
 // case a node may store only duplicates of the versions that the client has read (the same operations under other
 // dots), and the client's context would not cover those duplicates.
-func needsCurrentCopy(req *writeRequest, bucket ring.Bucket) bool {
+func needsCurrentObject(req *writeRequest, bucket ring.Bucket) bool {
 	return req.isConditional() || hasDocuments(bucket) && req.clientContext != nil
 }
 

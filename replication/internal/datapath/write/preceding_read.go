@@ -49,11 +49,11 @@ func (wp *Path) readBeforeWrite(ctx context.Context, w *Operation) (_ *causal.Ob
 	}
 
 	// With a low R, the read may have missed the value, or an earlier attempt of this write. Read a majority if the
-	// plan needs a current copy, or before a write with a majority for W is acknowledged without storing anything.
+	// plan needs a current object, or before a write with a majority for W is acknowledged without storing anything.
 	majority := ballot.Majority(w.Placement.Replicas)
 	mayBeStale := responses.Got < majority && (object == nil || w.Params.Quorum >= majority)
 	mayBeNoop := object == nil && w.Params.Quorum >= majority && w.Bucket.Generation != 0 // the responses would stand for W acks
-	if (mayBeNoop || w.Plan.needsCurrentCopy) && mayBeStale {
+	if (mayBeNoop || w.Plan.needsCurrentObject) && mayBeStale {
 		current, err := wp.readIfStale(ctx, w)
 		if err != nil {
 			return nil, nil, err

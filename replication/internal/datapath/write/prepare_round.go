@@ -24,11 +24,11 @@ type prepareRound struct {
 
 	// The other replicas' responses. Each has a rival's ballot or, if no ballot was prepared, that of the replica's vote.
 	lowestBallot, highestBallot causal.Stamp
-	merged                      *causal.Object // the copies that differ from ours
-	copiesDiffer                bool
+	merged                      *causal.Object // the objects that differ from ours
+	objectsDiffer               bool
 }
 
-// runPrepareRound sends the ballot b and the digest of our copy to a majority of each replica set. The zero ballot only
+// runPrepareRound sends the ballot b and the digest of our object to a majority of each replica set. The zero ballot only
 // reads their votes. It returns the responses so far even if it fails.
 func (wp *Path) runPrepareRound(ctx context.Context, route *placement.Route, b ballot.Ballot, digest causal.Digest) (*prepareRound, error) {
 	p := &route.Placement
@@ -56,7 +56,7 @@ func (wp *Path) runPrepareRound(ctx context.Context, route *placement.Route, b b
 		return r, err
 	case err != nil:
 		return r, r.QuorumError(request.None, err)
-	case wp.Peers.IsQuarantined(p.Partition): // a response has revealed that our disk was rolled back, so our copy must not count
+	case wp.Peers.IsQuarantined(p.Partition): // a response has revealed that our disk was rolled back, so our object must not count
 		return r, message.ToClientError(storage.ErrQuarantined)
 	}
 	r.MarkSlowReplicas()
@@ -95,7 +95,7 @@ func (r *prepareRound) HandleResponse(call *fanout.Call, raw []byte) error {
 
 	r.lowestBallot = min(r.lowestBallot, stamp)
 	r.highestBallot = max(r.highestBallot, stamp)
-	r.copiesDiffer = r.copiesDiffer || !resp.DigestMatches
+	r.objectsDiffer = r.objectsDiffer || !resp.DigestMatches
 	if resp.Object != nil && resp.Object.Generation == r.Route.Bucket.Generation {
 		r.merged = causal.Join(r.merged, resp.Object)
 	}

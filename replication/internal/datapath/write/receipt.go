@@ -86,7 +86,7 @@ func (w *Operation) isOnlyValue(live []causal.Sibling) bool {
 		return w.hasSeenAll(live)
 	}
 	written := causal.Sibling{Expiry: w.req.expiry, ContentType: w.req.options.ContentType, Meta: w.req.meta, Value: w.req.value, Size: len(w.req.value)}
-	return len(live) == 1 && (isSameWrite(live[0].Op, w.req.opID) || live[0].ShowsSame(&written))
+	return len(live) == 1 && (live[0].Op.IsSameWrite(w.req.opID) || live[0].ShowsSame(&written))
 }
 
 // hasSeenAll reports whether the client can know the whole JSON document after this write without reading it back,

@@ -29,7 +29,7 @@ type register struct {
 	highestVote causal.Stamp // that another replica has reported to confirmChosen
 
 	epoch   causal.Epoch   // the partition's GC epoch from before the first phase
-	highest *causal.Object // the copy with the highest ballot in the first phase
+	highest *causal.Object // the object with the highest ballot in the first phase
 	local   localWrite     // the proposal
 	seqNum  uint64         // of the proposal; see keyLocks.proposals
 }
@@ -62,8 +62,8 @@ func (r *register) endTurn() {
 	}
 }
 
-// readOwnCopy reads this node's copy of the key.
-func (r *register) readOwnCopy(ctx context.Context) (*causal.Object, error) {
+// readOwnObject reads this node's object.
+func (r *register) readOwnObject(ctx context.Context) (*causal.Object, error) {
 	wp, p := r.writes, &r.route.Placement
 	if !p.IsReplica {
 		return nil, placement.ErrStaleLayout
@@ -74,7 +74,7 @@ func (r *register) readOwnCopy(ctx context.Context) (*causal.Object, error) {
 	case err != nil:
 		return nil, NotWritten(message.ToClientError(err))
 	case wp.Peers.LayoutChangedSince(p.State, p.Partition):
-		return nil, placement.ErrStaleLayout // a rebalance may have deleted our copy (protocol rule R3)
+		return nil, placement.ErrStaleLayout // a rebalance may have deleted our object (protocol rule R3)
 	}
 	return inGeneration(object, r.route.Bucket)
 }
@@ -112,7 +112,7 @@ func (r *register) collectPromises(ctx context.Context) error {
 		return NotWritten(err)
 	}
 	r.proposer.ObserveRival(rival)
-	own, err := r.readOwnCopy(ctx)
+	own, err := r.readOwnObject(ctx)
 	if err != nil {
 		return err
 	}
@@ -219,8 +219,8 @@ func (r *register) proposeAgain(ctx context.Context) (responses request.Answers,
 
 // registerWrite is a write to a linearizable key:
 //
-//  1. Prepare gets the promises of a majority, and their highest copy.
-//  2. Store applies the write to that copy, and accepts the result locally. A failed condition is proposed too.
+//  1. Prepare gets the promises of a majority, and their highest object.
+//  2. Store applies the write to that object, and accepts the result locally. A failed condition is proposed too.
 //  3. Replicate reports the outcome once a majority has accepted the proposal.
 type registerWrite struct {
 	register
@@ -248,7 +248,7 @@ func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) 
 	if req.mayApplyLater(nil) {
 		return nil
 	}
-	own, err := r.readOwnCopy(ctx)
+	own, err := r.readOwnObject(ctx)
 	if err != nil {
 		return err
 	}
@@ -349,7 +349,7 @@ func (r *registerWrite) Current(_ context.Context, _ *Operation, now time.Time) 
 	return r.highest.Live(now.UnixMilli()), nil
 }
 
-// Confirm implements Attempt. The highest copy may not be chosen yet.
+// Confirm implements Attempt. The highest object may not be chosen yet.
 func (r *registerWrite) Confirm(ctx context.Context, _ *Operation) error {
 	_, err := r.proposeAgain(ctx)
 	return err

@@ -30,7 +30,7 @@ func (wp *Path) ReadRegister(ctx context.Context, q *read.Request) (request.Valu
 	})
 }
 
-// readValue returns the chosen value. It takes one round trip and no fsync if a majority has accepted this node's copy,
+// readValue returns the chosen value. It takes one round trip and no fsync if a majority has accepted this node's object,
 // and otherwise proposes the current value again.
 func (r *register) readValue(ctx context.Context) (request.Value, error) {
 	seqNum := r.writes.registerLocks.proposals.Load()
@@ -104,17 +104,17 @@ func (r *register) majorityResponses() request.Answers {
 // errNotChosen means that a linearizable read cannot respond without a proposal.
 var errNotChosen = errors.New("value is not known to be chosen")
 
-// readChosen returns this node's copy of the key if a majority has durably accepted it and nothing later, and
+// readChosen returns this node's object if a majority has durably accepted it and nothing later, and
 // otherwise errNotChosen.
 func (r *register) readChosen(ctx context.Context) (request.Value, error) {
-	own, err := r.readOwnCopy(ctx)
+	own, err := r.readOwnObject(ctx)
 	if err != nil {
 		return request.Value{}, err
 	}
 	return r.confirmChosen(ctx, own)
 }
 
-// confirmChosen is readChosen for a copy that the caller has just read.
+// confirmChosen is readChosen for an object that the caller has just read.
 func (r *register) confirmChosen(ctx context.Context, own *causal.Object) (request.Value, error) {
 	vote, err := r.writes.Replica.DurableVote(ctx, r.route.Key, own)
 	if err != nil {

@@ -121,16 +121,16 @@ func earliestRecord(op causal.OpID, objects ...*causal.Object) (earliest causal.
 	return earliest
 }
 
-// checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
+// checkSuccessors reports whether the write must be skipped, because one of the given objects has a later write
 // of its batch. Another run of the batch has then passed this write, which may have failed there. It therefore counts as
-// successful only if the first copy shows its effect, or if it could have none by now.
-func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, err error) {
+// successful only if the first object shows its effect, or if it could have none by now.
+func (m *mutation) checkSuccessors(objects ...*causal.Object) (isSkipped bool, err error) {
 	req := m.req
 	isOverwritten := false
 	var laterOps []causal.OpID
 	for _, later := range req.options.Attempt.Successors {
 		op := opIDOf(later.Op)
-		if slices.ContainsFunc(copies, func(o *causal.Object) bool { return o.HasRecord(op) }) {
+		if slices.ContainsFunc(objects, func(o *causal.Object) bool { return o.HasRecord(op) }) {
 			laterOps = append(laterOps, op)
 			isOverwritten = isOverwritten || later.Overwrites
 		}
@@ -140,15 +140,15 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	}
 
 	// A put can leave an older value as its sibling, which a delete would have found by its read.
-	live := copies[0].Live(m.now.UnixMilli())
+	live := objects[0].Live(m.now.UnixMilli())
 	mayBeOlder := func(s causal.Sibling) bool { return !slices.Contains(laterOps, s.Op) }
-	if req.isDelete() && len(copies[0].Siblings) > 1 && slices.ContainsFunc(live, mayBeOlder) {
+	if req.isDelete() && len(objects[0].Siblings) > 1 && slices.ContainsFunc(live, mayBeOlder) {
 		isOverwritten = false
 	}
 
-	// A write that a document has never had may be stored on an unreachable node, and no pin hides that copy.
+	// A write that a document has never had may be stored on an unreachable node, and no pin hides that version.
 	start := causal.StampOf(req.start.Time().Add(-startMargin))
-	if m.needsPin() && hasDocuments(m.bucket) && copies[0].RemembersSince(start) {
+	if m.needsPin() && hasDocuments(m.bucket) && objects[0].RemembersSince(start) {
 		isOverwritten = false
 	}
 
@@ -168,7 +168,7 @@ func (m *mutation) checkPredecessors(stored *causal.Object) error {
 		return nil
 	}
 
-	// If only this node's stale copy remembers the item, an unreachable node may have applied the earlier ones again.
+	// If only this node's stale object remembers the item, an unreachable node may have applied the earlier ones again.
 	merged := causal.Join(causal.Join(stored, m.read), m.prior)
 	isForgotten := stored.HasRecord(req.opID) && !merged.HasRecord(req.opID)
 	if isForgotten || req.isOvertakenIn(merged) {
@@ -184,13 +184,13 @@ func (req *writeRequest) isOvertakenIn(o *causal.Object) bool {
 	records := versionRecords(o)
 	own := earliestRecord(req.opID, o)
 	for _, r := range records {
-		if isSameWrite(r.Op, req.opID) {
+		if r.Op.IsSameWrite(req.opID) {
 			own = max(own, r.Stamp)
 		}
 	}
 
 	return own != 0 && slices.ContainsFunc(records, func(r causal.Operation) bool {
-		isOfPredecessor := func(op []byte) bool { return isSameWrite(r.Op, opIDOf(op)) }
+		isOfPredecessor := func(op []byte) bool { return r.Op.IsSameWrite(opIDOf(op)) }
 		return r.Stamp > own && slices.ContainsFunc(req.options.Attempt.Predecessors, isOfPredecessor)
 	})
 }

@@ -66,13 +66,13 @@ type attempt struct {
 	isResent    bool // it belongs to a later run of a batch
 	deadline    int8 // in half steps; 0 until it has passed
 
-	isWaiting      bool
-	storedAt       int8
-	sent           objectSet
-	followUps      int8
-	isFirstApplied bool // the attempt itself has applied the write
-	isApplied      bool // its latest follow-up has, or else the attempt
-	addedCopy      bool
+	isWaiting          bool
+	storedAt           int8
+	sent               objectSet
+	followUps          int8
+	isFirstApplied     bool // the attempt itself has applied the write
+	isApplied          bool // its latest follow-up has, or else the attempt
+	addedSecondVersion bool
 }
 
 // facts identifies a state.
@@ -589,7 +589,7 @@ func (s *historySearch) replacementOf(h *history, a attempt) *replacement {
 		latest = latest.derive(latest.req.repeated())
 		latest.Outcome.effect.isApplied = a.isApplied
 	}
-	local := &localWrite{object: h.objectOf(a.sent), effect: effect{isApplied: a.isApplied, addedCopy: a.addedCopy}}
+	local := &localWrite{object: h.objectOf(a.sent), effect: effect{isApplied: a.isApplied, addedSecondVersion: a.addedSecondVersion}}
 	return newReplacement(client, latest, local)
 }
 
@@ -650,7 +650,7 @@ func (s *historySearch) runFollowUp(h *history, slot int, a attempt, write *foll
 	}
 
 	a.followUps++
-	a.isApplied, a.addedCopy = e.isApplied, e.addedCopy
+	a.isApplied, a.addedSecondVersion = e.isApplied, e.addedSecondVersion
 	s.finishStep(next, slot, a)
 	return next
 }

@@ -306,8 +306,8 @@ func (s *historySearch) describeEvent(h *history) string {
 	return text
 }
 
-// describeObject lists the siblings and pins, each as its write, its actor and its time in steps. A prime marks a copy
-// beside its original, a tilde a tombstone, and parentheses a hidden sibling.
+// describeObject lists the siblings and pins, each as its write, its actor and its time in steps. A prime marks a second
+// version beside the first, a tilde a tombstone, and parentheses a hidden sibling.
 func describeObject(o *causal.Object) string {
 	if o == nil {
 		return "{}"

@@ -156,7 +156,7 @@ func (req *writeRequest) repeated() *writeRequest {
 
 	// Without another operation ID, reads would treat the new version as a duplicate of the first. The stored object
 	// still records the original ID, so client retries are recognized.
-	next.opID[0]++
+	next.opID = req.opID.FollowUp()
 	next.isReplayable = false
 
 	// Let a TTL renewal apply to the new value, if that has the expiry that the client expects.

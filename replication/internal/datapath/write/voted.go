@@ -16,16 +16,16 @@ import (
 // votedWrite is a quorumWrite of which at most one succeeds on each version. The decisions and their proof are in
 // package ballot, and this type performs the I/O:
 //
-//  1. Prepare announces a ballot to a majority of the replicas, which return their copies.
-//  2. Store evaluates the condition on the merged copies, and creates a version whose timestamp is the ballot.
+//  1. Prepare announces a ballot to a majority of the replicas, which return their objects.
+//  2. Store evaluates the condition on the merged objects, and creates a version whose timestamp is the ballot.
 //  3. Replicate sends it to the replicas. Each stores it, but votes against it if it knows a rival write or ballot.
 //     Without the votes of a majority, the write fails with request.ErrWriteConflict, although it may be stored.
 type votedWrite struct {
 	quorumWrite
-	digest       causal.Digest // of our copy, as sent in the first phase
-	copiesDiffer bool          // a replica has responded with another copy
-	rival        causal.Stamp  // the highest competing ballot in the other replicas' responses
-	takeover     *takeover     // set if this attempt has replaced another coordinator's write
+	digest        causal.Digest // of our object, as sent in the first phase
+	objectsDiffer bool          // a replica has responded with another object
+	rival         causal.Stamp  // the highest competing ballot in the other replicas' responses
+	takeover      *takeover     // set if this attempt has replaced another coordinator's write
 }
 
 // Prepare implements Attempt. With a sloppy quorum, fallbacks replace missing replicas as they do for the write
@@ -49,7 +49,7 @@ func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
 		return err
 	}
 	v.read = causal.Join(v.read, r.merged)
-	v.copiesDiffer = r.copiesDiffer
+	v.objectsDiffer = r.objectsDiffer
 	v.rival = r.highestBallot
 
 	// Spare the second phase the wait for the nodes that were silent in the first.
@@ -82,8 +82,8 @@ func (v *votedWrite) beginBallot(ctx context.Context, w *Operation) (ballot.Ball
 	return b, nil
 }
 
-// localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send
-// theirs. If the copy cannot be read it returns that of an absent key, and the local write then reports the error.
+// localDigest returns the digest of this node's object, so that replicas with the same object need not send
+// theirs. If the object cannot be read it returns that of an absent key, and the local write then reports the error.
 func (wp *Path) localDigest(ctx context.Context, w *Operation) causal.Digest {
 	cached := wp.Store.CachedDigest(w.Key)
 	if cached.Known {
@@ -227,7 +227,7 @@ func (v *votedWrite) Close() {
 
 var errNothingStored = errors.New("no replica has the key")
 
-// Confirm implements Attempt. Unless a majority had the same copy, the value may come from a failed write that only
+// Confirm implements Attempt. Unless a majority had the same object, the value may come from a failed write that only
 // one replica has, so it is replicated. A new version of it could win against a put on the minority side of a network
 // partition.
 func (v *votedWrite) Confirm(ctx context.Context, w *Operation) error {
@@ -235,12 +235,12 @@ func (v *votedWrite) Confirm(ctx context.Context, w *Operation) error {
 	if v.writes.undecided.isContested(w.Key, v.current, rival) {
 		return ErrValueContested
 	}
-	if !v.copiesDiffer && v.writes.localDigest(ctx, w) == v.digest {
+	if !v.objectsDiffer && v.writes.localDigest(ctx, w) == v.digest {
 		return nil
 	}
 
 	err := v.writeLocal(ctx, w, func(_ mutation, stored *causal.Object) (*causal.Object, effect, error) {
-		if stored == nil && v.read == nil { // the copies belong to a dropped bucket
+		if stored == nil && v.read == nil { // the objects belong to a dropped bucket
 			return nil, effect{}, errNothingStored
 		}
 		return causal.Join(stored, v.read), effect{}, nil
