@@ -14,6 +14,15 @@ import (
 )
 
 // This file is the model of search_test.go: the clients, nodes and messages around the product's decisions.
+//
+// It skips states in five ways, and a wrong one would hide a loss. scope.isUnreduced turns off the first four, so that
+// TestSearch_ReductionsHideNothing can check them.
+//
+//  1. facts.mustBegin: an ack that is as good later is taken only just before the write that notices it.
+//  2. isAckNoticed: an ack on which no later step can depend is no step, and the check assumes it instead.
+//  3. historySearch.needsPins: if no pin can matter, the attempts of a write are interchangeable.
+//  4. facts.nodesUsed: of the nodes that have not acted yet, only one is tried.
+//  5. hasRoomFor: a history without the bursts and batches of its scope is left to other scopes.
 
 const (
 	maxSteps  = 7
@@ -123,12 +132,14 @@ func (sc scope) model() statespace.Model[*history] {
 	s.seed = maphash.MakeSeed()
 	s.reset()
 	s.level = cmp.Or(s.level, ring.Level)
-	s.needsPins = s.policy != ring.PolicyMerge || s.checksJoin || s.finalWrite != nil ||
+	s.needsPins = s.isUnreduced || s.policy != ring.PolicyMerge || s.checksJoin || s.finalWrite != nil ||
 		slices.ContainsFunc(s.kinds, func(k *writeKind) bool { return k.op == datapath.OpPut || k.isBurst })
 
-	return statespace.Model[*history]{
-		Initial: &history{views: []view{{}}}, Next: s.next, Key: s.key, Check: s.check, Describe: s.describeEvent,
+	initial := &history{views: []view{{}}}
+	if s.isUnreduced {
+		initial.nodesUsed = numNodes
 	}
+	return statespace.Model[*history]{Initial: initial, Next: s.next, Key: s.key, Check: s.check, Describe: s.describeEvent}
 }
 
 func (s *historySearch) key(h *history) uint64 {
@@ -517,7 +528,8 @@ func (s *historySearch) reportsMissed(h *history, a attempt, peer objectSet) boo
 
 // isAckNoticed reports whether a later step can depend on the acknowledgement. The check assumes all others.
 func (s *historySearch) isAckNoticed(h *history, a attempt) bool {
-	return s.quorums != unordered && (h.begun < s.writes || s.ackEnablesAttempts(&h.writes[a.write]) && !h.mustBegin)
+	isNoticed := h.begun < s.writes || s.ackEnablesAttempts(&h.writes[a.write]) && !h.mustBegin
+	return s.quorums != unordered && (isNoticed || s.isUnreduced)
 }
 
 func (s *historySearch) ackEnablesAttempts(c *clientWrite) bool {
@@ -570,7 +582,7 @@ func (s *historySearch) acknowledge(h *history, slot int, peer int8) *history {
 
 	// An ack that cannot report a missed version is as good later, so it is taken just before the write that notices it.
 	canBeDelayed := peer == anyPeer || !s.requestOf(h, a).isBlind() || h.steps == s.steps-1
-	next.mustBegin = h.mustBegin || canBeDelayed && !s.ackEnablesAttempts(c)
+	next.mustBegin = h.mustBegin || canBeDelayed && !s.ackEnablesAttempts(c) && !s.isUnreduced
 	return next
 }
 

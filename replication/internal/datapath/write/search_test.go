@@ -1,11 +1,13 @@
 package write
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/statespace"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // These tests search every history of one key on three nodes, up to a number of steps. They require that an acknowledged
@@ -57,6 +59,7 @@ type scope struct {
 	hasPruning          bool
 	sharesMillisecond   bool // all timestamps fall into one millisecond
 	checksJoin          bool
+	isUnreduced         bool // the model skips no states; see search_model_test.go
 }
 
 func kinds(list ...*writeKind) []*writeKind { return list }
@@ -166,4 +169,76 @@ func TestSearch_FindsLossesOfOlderLevel(t *testing.T) {
 			t.Errorf("scope %s finds no loss at level %d: %v", sc.name, sc.level, findings)
 		}
 	}
+}
+
+var reductionScopes = []scope{
+	{name: "partition", policy: ring.PolicySiblings, quorums: sloppy, steps: 4, writes: 3, retried: 1, kinds: kinds(plainPut)},
+	{name: "follow-ups", policy: ring.PolicySiblings, quorums: majorities, steps: 3, writes: 3, retried: 1, kinds: kinds(plainPut), hasFollowUps: true, hasExpiry: true},
+	{name: "replays", policy: ring.PolicySiblings, quorums: sloppy, steps: 3, writes: 2, retried: 1, kinds: kinds(plainPut, undatedPut, deleteValue), hasReplays: true},
+	{name: "batches", policy: ring.PolicySiblings, quorums: majorities, steps: 4, writes: 2, resends: 1, kinds: kinds(batchOfPuts)},
+	{name: "crossing", policy: ring.PolicyMerge, quorums: majorities, steps: 4, writes: 2, retried: 2, kinds: kinds(setField)},
+	{name: "updates", policy: ring.PolicyMerge, quorums: sloppy, steps: 3, writes: 3, retried: 1, kinds: kinds(setField, dropField, increment, dropCounter)},
+}
+
+// The model's reductions skip only states that end like others. That is checked at the previous format level too, where
+// there are losses to find.
+func TestSearch_ReductionsHideNothing(t *testing.T) {
+	if statespace.Depth() == statespace.Quick {
+		t.Skip("set HENGE_SEARCH=full")
+	}
+
+	for _, level := range []int{formatlevel.ReplacedStamps - 1, ring.Level} {
+		for _, sc := range reductionScopes {
+			t.Run(fmt.Sprintf("%s/level=%d", sc.name, level), func(t *testing.T) {
+				t.Parallel()
+				sc.level = level
+				reduced, few := sc.searchOutcomes()
+				sc.isUnreduced = true
+				all, many := sc.searchOutcomes()
+				t.Logf("%d outcomes in %d states, reduced to %d states; %d verdicts", len(all), many.States, few.States, len(many.Findings))
+
+				for o, history := range all {
+					if _, isFound := reduced[o]; !isFound {
+						t.Fatalf("only the unreduced search finds %+v:\n%s", o, history())
+					}
+				}
+				if len(reduced) != len(all) || few.States >= many.States {
+					t.Errorf("the reduced search has %d outcomes in %d states, want %d in fewer than %d", len(reduced), few.States, len(all), many.States)
+				}
+			})
+		}
+	}
+}
+
+// A searchOutcome is what the clients can observe of a history, with its verdict.
+type searchOutcome struct {
+	verdict statespace.Verdict
+	kinds   [maxWrites]*writeKind
+	follows [maxWrites]writeSet
+	reading
+}
+
+// searchOutcomes returns the outcomes of a scope, each with a function that describes the last step of a history.
+func (sc scope) searchOutcomes() (map[searchOutcome]func() string, statespace.Result) {
+	outcomes := map[searchOutcome]func() string{}
+	model := sc.model()
+	check := model.Check
+	model.Check = func(h *history) statespace.Verdict {
+		o := searchOutcome{verdict: check(h)}
+		for i, c := range h.writes {
+			o.kinds[i], o.follows[i] = c.writeKind, c.follows
+		}
+
+		switch merged := h.merged(); {
+		case merged == nil:
+			return o.verdict
+		case merged.Policy == causal.Merge:
+			o.reading = readDocument(merged)
+		default:
+			o.reading = readValues(merged)
+		}
+		outcomes[o] = func() string { return model.Describe(h) }
+		return o.verdict
+	}
+	return outcomes, model.Explore()
 }
