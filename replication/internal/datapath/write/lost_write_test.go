@@ -327,6 +327,26 @@ func TestLostWrite_PutKeepsUnchangedField(t *testing.T) {
 	}
 }
 
+// The first coordinator dates a field in the future, and is cut off with the write that replaces it. The failover of that
+// write has the same millisecond, and the removal of its entry must drop the duplicate all the same.
+func TestMerge_FailoverAfterFutureTimestamp(t *testing.T) {
+	for name, removal := range map[string]namedWrite{"drop": updateOf("y", `{"drop":["f"]}`), "delete": {name: "y", op: datapath.OpDelete}} {
+		t.Run(name, func(t *testing.T) {
+			inSchedule(t, 3, ring.PolicyMerge, func(s *schedule) {
+				s.a.SetClockOffset(10 * time.Second)
+				time.Sleep(3 * time.Second)
+				s.run(s.a, asFirst, updateOf("old", `{"set":{"f":"old"}}`))
+
+				x := updateOf("x", `{"set":{"f":"x"}}`)
+				s.strandOnA(asFirst, x)
+				s.run(s.b, asFailover, x)
+				s.run(s.b, asFirst, removal)
+				s.healAndExpect()
+			})
+		})
+	}
+}
+
 // A batch is resent after its key has had eight other writes. One coordinator has forgotten the first item and applies it
 // again, and a stale one remembers the second. The batch must not succeed with the first item's value.
 func TestLostWrite_ResentBatchEndsWithFirstItem(t *testing.T) {

@@ -118,7 +118,11 @@ var documentScopes = []scope{
 	{name: "forgotten", quorums: majorities, steps: 4, writes: 3, retried: 1, kinds: kinds(setField, dropField, increment, updateBurst)},
 	{name: "nested", quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setObjectA, setObjectB, setScalar, patchNested, dropNested)},
 	{name: "clock", quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setField, dropField), wrongClocks: 1, offsets: nearAndFar},
+	{name: "clock-majorities", quorums: majorities, steps: 4, writes: 3, retried: 2, kinds: kinds(setField, dropField), wrongClocks: 1, offsets: nearAndFar},
 	{name: "one-millisecond", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 2, kinds: kinds(setField), sharesMillisecond: true},
+	{name: "one-millisecond-puts", quorums: majorities, steps: 5, writes: 3, retried: 2, kinds: kinds(setField, putOtherField), finalWrite: putSameField, sharesMillisecond: true},
+	{name: "one-millisecond-merges", steps: 4, writes: 3, retried: 2, kinds: kinds(setField, deleteDocument), sharesMillisecond: true, checksJoin: true},
+	{name: "one-millisecond-follow-ups", isQuick: true, quorums: majorities, steps: 4, writes: 3, retried: 1, kinds: kinds(plainPut), hasFollowUps: true, sharesMillisecond: true},
 	{name: "one-millisecond-cart", isQuick: true, quorums: sloppy, steps: 4, writes: 3, retried: 1, kinds: kinds(addLine, changeLine, checkOut), sharesMillisecond: true},
 }
 
