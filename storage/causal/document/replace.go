@@ -46,7 +46,7 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 	isNewExpiry := seen.latestExpiry() != requested
 	d.renewEntries(w, func(e *entry) bool { return isNewExpiry || e.Expiry == requested })
 
-	if w.RewritesUnchanged && w.stored != nil {
+	if w.RewritesBefore != 0 && w.stored != nil {
 		d.root.rewriteUnchanged(w)
 	}
 	return w.err
@@ -54,6 +54,8 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 
 // rewriteUnchanged replaces the visible entries that a put has left in place with equal ones. An unreachable node may have
 // a duplicate of an earlier write that has removed them, and the put would lose these fields when that node returns.
+// A removal that has seen only the old entries leaves the new ones in place, so w.RewritesBefore limits this to the entries
+// that such a duplicate can have seen.
 //
 // The new entries keep their expiries. Counters are left alone, because a new entry would count their increments twice.
 func (n *node) rewriteUnchanged(w *Writer) {
@@ -76,26 +78,12 @@ func (n *node) rewriteUnchanged(w *Writer) {
 
 	for i := range n.entries {
 		e := &n.entries[i]
-		isOfOtherWrite := [7]byte(e.Op[1:]) != [7]byte(w.Op[1:])
-		switch {
-		case !w.stored.Context.Covers(e.Dot): // the put has just added it
-		case typ == typeArray && isOfOtherWrite:
-			w.detachFromDuplicates(e)
-		default:
+		isUnchanged := w.stored.Context.Covers(e.Dot)
+		if isUnchanged && e.Stamp < w.RewritesBefore {
 			meta := e.Meta
 			*e = w.newEntry(*e)
 			e.Meta = meta
 		}
-	}
-}
-
-// detachFromDuplicates protects an entry of a set against the removal of its earlier duplicates. An entry of the put's own
-// would also undo a concurrent removal from the set. The new entry therefore remains one of the write that has added it,
-// and the marker of the present entry still drops it.
-func (w *Writer) detachFromDuplicates(e *entry) {
-	if w.stored.IsEntryPinned(shortOpID(e.Op)) {
-		e.Dot = w.newEntry(*e).Dot
-		e.Replaced = max(e.Replaced, causal.StampOf(e.Stamp.Time())-1)
 	}
 }
 

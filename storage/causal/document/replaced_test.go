@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -18,7 +19,7 @@ type datedWriter struct {
 func (dw *datedWriter) write(o *causal.Object, actor causal.Actor, op byte, text string) *causal.Object {
 	dw.t.Helper()
 	dw.now = causal.StampOf(dw.now.Time()) + 1<<16
-	w := &Writer{Op: causal.OpID{1: op}, RewritesUnchanged: o.CountPins() > 0}
+	w := &Writer{Op: causal.OpID{1: op}, RewritesBefore: o.PinnedUntil()}
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		dw.now++
 		return causal.Dot{Actor: actor, Counter: uint64(dw.now)}, dw.now, nil
@@ -101,9 +102,9 @@ func TestReplaced_IncrementIsNoReplacement(t *testing.T) {
 	}
 }
 
-// A put that writes unchanged fields again keeps their expiries, counts no increment twice, and does not undo a concurrent
-// removal from a set, however that set was written.
-func TestRewriteUnchanged_KeepsExpiriesCountersAndRemovals(t *testing.T) {
+// A put that writes unchanged fields again keeps their expiries and counts no increment twice. Its elements survive a
+// concurrent removal, as those of any addition do.
+func TestRewriteUnchanged_KeepsExpiriesAndCounters(t *testing.T) {
 	const value = `{"code":"X","list":["a","b"],"n":5,"nested":{"empty":{},"f":1},"set":["a","b"]}`
 	dw := &datedWriter{t: t}
 	start := dw.retry(nil, 1, 1, `{"set":{"code":"X","list":["a","b"],"nested":{"empty":{},"f":1}},"add":{"set":["a","b"]},"inc":{"n":5},"ttl":{"code":"1s"}}`)
@@ -119,7 +120,7 @@ func TestRewriteUnchanged_KeepsExpiriesCountersAndRemovals(t *testing.T) {
 		}
 	}
 
-	want := `{"n":6,"nested":{"empty":{},"f":1},"set":["b"]}`
+	want := `{"list":["a","b"],"n":6,"nested":{"empty":{},"f":1},"set":["a","b"]}`
 	if got := dw.show(causal.Join(put, concurrent), 1000); got != want {
 		t.Errorf("after the merge and the expiry, the document is %s, want %s", got, want)
 	}
@@ -133,6 +134,26 @@ func TestRewriteUnchanged_NeedsPin(t *testing.T) {
 
 	if !slices.EqualFunc(before.Siblings, after.Siblings, func(s, t causal.Sibling) bool { return s.Dot == t.Dot }) {
 		t.Errorf("the entries have changed from %+v to %+v", before.Siblings, after.Siblings)
+	}
+}
+
+// The first put after the horizon of a pin is the last that writes unchanged entries again.
+func TestRewriteUnchanged_EndsAtPinHorizon(t *testing.T) {
+	dw := &datedWriter{t: t}
+	o := dw.retry(nil, 1, 1, `{"set":{"f":1},"add":{"s":["m"]}}`)
+	pinnedAt := dw.now.Time()
+
+	for i, put := range []struct {
+		age       time.Duration
+		wantAdded int
+	}{{0, 2}, {causal.PinHorizon - time.Second, 2}, {causal.PinHorizon, 2}, {causal.PinHorizon + time.Second, 0}} {
+		dw.now = causal.StampOf(pinnedAt.Add(put.age))
+		next := dw.write(o, 1, byte(2+i), `{"f":1,"s":["m"]}`)
+		added := slices.DeleteFunc(slices.Clone(next.Siblings), func(s causal.Sibling) bool { return o.Context.Covers(s.Dot) })
+		if len(added) != put.wantAdded {
+			t.Errorf("a put %v after the pin has written %d entries, want %d", put.age, len(added), put.wantAdded)
+		}
+		o = next
 	}
 }
 

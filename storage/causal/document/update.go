@@ -141,9 +141,9 @@ type Writer struct {
 	DefaultTTL     time.Duration
 	// DatesIncrements lets counters record how far back their history reaches. It requires format level 6.
 	DatesIncrements bool
-	// RewritesUnchanged gives a put its own entries for the fields that it does not change; see node.rewriteUnchanged. It
-	// requires format level 9.
-	RewritesUnchanged bool
+	// RewritesBefore gives a put its own entries in place of the unchanged ones that are dated before it; see
+	// node.rewriteUnchanged. It must be 0 below format level 9.
+	RewritesBefore causal.Stamp
 	// Grace is how long expired entries are kept, in case another replica has renewed them.
 	Grace time.Duration
 

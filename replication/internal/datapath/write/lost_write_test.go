@@ -16,6 +16,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // These tests run schedules on whole nodes in which the hiding of a duplicate could lose an acknowledged write. The
@@ -320,6 +321,42 @@ func TestLostWrite_PutKeepsUnchangedField(t *testing.T) {
 				s.run(s.b, asFailover, y, x)
 				time.Sleep(3 * time.Second)
 
+				s.run(s.b, asFirst, putOf(tc.put))
+				s.healAndExpect(tc.put)
+			})
+		})
+	}
+}
+
+// The first attempt of a removal runs after its retry, and removes an entry that is newer than the pin. A later put must
+// not rely on that entry, even if the removal's first version is older than the horizon of its pin.
+func TestLostWrite_PutKeepsEntryNewerThanPin(t *testing.T) {
+	for name, tc := range map[string]struct {
+		write, removal, put string
+		pause               time.Duration
+	}{
+		"field":   {`{"set":{"qty":2}}`, `{"drop":["qty"]}`, `{"owner":"p","qty":2}`, 0},
+		"element": {`{"add":{"s":["m"]}}`, `{"remove":{"s":["m"]}}`, `{"owner":"p","s":["m"]}`, 0},
+		"old pin": {`{"set":{"qty":2}}`, `{"drop":["qty"]}`, `{"owner":"p","qty":2}`, causal.PinHorizon + time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSchedule(t, 3, ring.PolicyMerge, func(s *schedule) {
+				// Only b stores the retry.
+				y := updateOf("y", tc.removal)
+				hold := s.b.Machine.Hold(message.MethodJoin)
+				result := make(chan error)
+				go func() { result <- s.try(s.b, y, asFailover) }()
+				hold.Await()
+				s.SplitNetwork([]*nodetest.Node{s.b}, []*nodetest.Node{s.a, s.c})
+				hold.Release()
+				if err := <-result; request.OutcomeOf(err) != request.Unknown {
+					s.t.Fatalf("the retry of the removal returned %v, want an unknown outcome", err)
+				}
+
+				time.Sleep(tc.pause)
+				s.run(s.a, asFirst, updateOf("x", tc.write))
+				s.strandOnA(asFirst, y)
+				s.run(s.b, asFailover, y)
 				s.run(s.b, asFirst, putOf(tc.put))
 				s.healAndExpect(tc.put)
 			})

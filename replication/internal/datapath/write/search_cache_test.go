@@ -22,8 +22,8 @@ type objectCache struct {
 type stepInput struct {
 	req                 *writeRequest
 	stored, read, prior *causal.Object
-	step, node          int8
-	offset              int
+	node                int8
+	time, offset        int // in half steps
 	pins, isExpired     bool
 }
 

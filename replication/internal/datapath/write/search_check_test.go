@@ -25,7 +25,6 @@ type writeEffects struct {
 
 	earliest       causal.Stamp // the timestamp of its earliest version
 	newestReplaced causal.Stamp // the latest timestamp among the siblings that it has removed
-	newestKept     causal.Stamp // the latest timestamp among the siblings of other writes that a put has left
 }
 
 // A causeSet records the steps of a history that the manual's limits depend on.
@@ -96,11 +95,6 @@ func (s *historySearch) recordEffects(h *history, a attempt) {
 		for i := range numItems {
 			if c.sets.has(i) && !entries[i].has(a.write) {
 				c.kept |= 1 << i
-			}
-		}
-		for _, sibling := range object.Siblings {
-			if writeOf(sibling.Op) != a.write {
-				c.newestKept = max(c.newestKept, sibling.Stamp)
 			}
 		}
 	}
@@ -291,8 +285,6 @@ func (j *judge) checkLoss(write int8, i item) statespace.Verdict {
 
 	case c.kept.has(i) && j.quorums != majorities:
 		return allowance("a put on a stale replica leaves a field unchanged")
-	case c.kept.has(i) && i == setMember && j.isRemovedByDuplicate(c):
-		return allowance("a duplicate of a removal takes an element from a set that a later put has left unchanged")
 	case !j.isPresent(write, i) && !j.isSuperseded(write, i, 1<<write, ignoreOrder):
 		return lostVerdict
 	case j.h.causes&reapplied != 0:
@@ -305,14 +297,6 @@ func (j *judge) checkLoss(write int8, i item) statespace.Verdict {
 		return allowance("a retry replaces a later write that a wrong clock has dated before it")
 	}
 	return undoneVerdict
-}
-
-// isRemovedByDuplicate reports whether a write that was applied twice has removed the very entry that a put has left in a set,
-// or a later duplicate of it. Nothing distinguishes that from a concurrent removal, which the put must not undo.
-func (j *judge) isRemovedByDuplicate(put *clientWrite) bool {
-	return slices.ContainsFunc(j.h.writes[:j.h.begun], func(d clientWrite) bool {
-		return d.removes.has(setMember) && d.versions > 1 && d.newestReplaced >= put.newestKept
-	})
 }
 
 // isOverridden reports whether a document keeps a value only as a conflict, and shows that of an earlier write.

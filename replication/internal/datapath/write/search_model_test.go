@@ -88,6 +88,7 @@ type attempt struct {
 type facts struct {
 	steps, begun, nodesUsed, wrongClocks int8
 	prunedAt                             int8 // the objects of earlier steps are of an old GC epoch
+	hasPaused                            bool
 	mustBegin                            bool // the last event is an acknowledgement that only a new write can notice
 
 	hashes   [maxSteps]uint64
@@ -152,8 +153,18 @@ func (s *historySearch) key(h *history) uint64 {
 // now returns the time in half steps. Step i runs at 2i+2, so that deadlines and wrong clocks can fall between steps.
 func (h *history) now() int8 { return 2*h.steps + 2 }
 
+// clockTime is what right clocks show, in half steps. It includes the pause, if there has been one.
+func (h *history) clockTime() int {
+	if h.hasPaused {
+		return int(h.now()) + int(2*causal.PinHorizon/halfStep)
+	}
+	return int(h.now())
+}
+
+const halfStep = 5 * time.Millisecond
+
 func timeAt(halfSteps int) time.Time {
-	return mutationTime.Add(time.Duration(halfSteps) * 5 * time.Millisecond)
+	return mutationTime.Add(time.Duration(halfSteps) * halfStep)
 }
 
 // clockAt returns the reading of a hybrid clock.
@@ -215,6 +226,9 @@ func (s *historySearch) next(h *history, visit func(*history)) {
 		if s.hasRoomFor(h, kind) && !isReserved {
 			s.beginWrites(h, kind, visit)
 		}
+	}
+	if s.hasPause && !h.hasPaused && h.steps > 0 {
+		visit(h.pause())
 	}
 	if h.mustBegin || isReserved {
 		return
@@ -369,7 +383,7 @@ func (s *historySearch) store(h *history, a attempt, prior *causal.Object, visit
 				continue
 			}
 
-			in := stepInput{req: req, stored: v.object, prior: prior, step: h.steps, node: a.node, pins: a.pins, isExpired: a.deadline != 0}
+			in := stepInput{req: req, stored: v.object, prior: prior, time: h.clockTime(), node: a.node, pins: a.pins, isExpired: a.deadline != 0}
 			if reads {
 				in.read = v.object
 			}
@@ -446,13 +460,13 @@ func (s *historySearch) clockOffsets(h *history) []int {
 // mutationOn stands for Path.newMutation and Tx.NextDot. The node's hybrid clock is off by the given half steps.
 func (s *historySearch) mutationOn(h *history, node int8, stored *causal.Object, offset int) mutation {
 	dot := causal.Dot{Actor: causal.Actor(s.actors[node]), Counter: 100 * uint64(h.steps)}
-	last := s.clockAt(int(h.now())+offset) - 1
+	last := s.clockAt(h.clockTime()+offset) - 1
 	nextDot := func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
 		dot.Counter++
 		last = max(last, seen.Stamp(), stored.MaxStamp()).Next()
 		return dot, last, nil
 	}
-	return mutation{protocol: ProtocolQuorum, bucket: s.bucket(), level: s.level, now: timeAt(int(h.now())), nextDot: nextDot}
+	return mutation{protocol: ProtocolQuorum, bucket: s.bucket(), level: s.level, now: timeAt(h.clockTime()), nextDot: nextDot}
 }
 
 func (s *historySearch) bucket() ring.Bucket {
@@ -467,7 +481,7 @@ func (s *historySearch) runAttempt(h *history, in stepInput, isBurst bool) stepR
 	m.mayHaveCopy = in.pins
 	m.isPastDeadline = in.isExpired
 	if in.req.needsDuplicateCheck {
-		m.readAt = s.clockAt(int(h.now()) + in.offset)
+		m.readAt = s.clockAt(h.clockTime() + in.offset)
 	}
 
 	stored := in.stored
@@ -681,6 +695,18 @@ func (s *historySearch) deadlines(h *history, a attempt) (deadlines []int8) {
 		deadlines = append(deadlines, at)
 	}
 	return deadlines
+}
+
+// pause lets the horizons of all pins pass. All attempts that have been sent then expire, including first attempts that have
+// not run, but their writes can still be retried.
+func (h *history) pause() *history {
+	next := h.after(event{verb: "pauses", peer: anyPeer})
+	next.hasPaused = true
+	next.attempts = [maxSteps]attempt{}
+	for write := range h.begun {
+		next.writes[write].hasFirst = true
+	}
+	return next
 }
 
 // prune is a GC round, which needs equal replicas and invalidates all objects in flight.

@@ -57,6 +57,7 @@ type scope struct {
 	hasReplays          bool // a clock step can revive the deadline of an acknowledged write
 	hasAttachedVersions bool // a failover can carry the version of an earlier attempt
 	hasPruning          bool
+	hasPause            bool // more than causal.PinHorizon can pass between two steps
 	sharesMillisecond   bool // all timestamps fall into one millisecond
 	checksJoin          bool
 	isUnreduced         bool // the model skips no states; see search_model_test.go
@@ -111,6 +112,8 @@ var documentScopes = []scope{
 	{name: "unchanged-field", isQuick: true, quorums: majorities, steps: 4, writes: 3, retried: 1, kinds: kinds(setField, dropField), finalWrite: putSameField},
 	{name: "unchanged-fields", quorums: majorities, steps: 5, writes: 3, retried: 2, kinds: kinds(setField, dropField, putOtherField), finalWrite: putSameField},
 	{name: "unchanged-set", quorums: majorities, steps: 5, writes: 3, retried: 2, kinds: kinds(addMember, removeMember), finalWrite: putSameSet},
+	{name: "paused-field", quorums: majorities, steps: 5, writes: 3, retried: 1, kinds: kinds(setField, dropField), finalWrite: putSameField, hasPause: true},
+	{name: "paused-set", quorums: majorities, steps: 5, writes: 3, retried: 1, kinds: kinds(addMember, removeMember), finalWrite: putSameSet, hasPause: true},
 	{name: "sets", quorums: sloppy, steps: 5, writes: 3, retried: 2, kinds: kinds(addMember, removeMember)},
 	{name: "counters", quorums: sloppy, steps: 5, writes: 3, retried: 2, kinds: kinds(increment, dropCounter)},
 	{name: "cart", quorums: sloppy, steps: 5, writes: 3, retried: 2, kinds: kinds(addLine, changeLine, checkOut)},

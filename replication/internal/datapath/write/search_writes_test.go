@@ -283,6 +283,9 @@ func (s *historySearch) describeEvent(h *history) string {
 	if e.verb == "prunes" {
 		return "GC prunes " + describeObject(e.found)
 	}
+	if e.verb == "pauses" {
+		return "all attempts expire in a long pause"
+	}
 
 	c := &h.writes[a.write]
 	notes := []string{c.name, a.name}
