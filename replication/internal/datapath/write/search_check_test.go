@@ -295,6 +295,8 @@ func (j *judge) checkLoss(write int8, i item) statespace.Verdict {
 		return allowance("a busy key has forgotten a batch, and its first item is applied again out of the second's reach")
 	case j.h.causes&misdated != 0:
 		return allowance("a retry replaces a later write that a wrong clock has dated before it")
+	case j.isPresent(write, i) && j.h.wrongClocks > 0 && j.countDuplicated() > 0:
+		return allowance("a wrong clock has dated a duplicate after a later write, which a document keeps only as a conflict")
 	}
 	return undoneVerdict
 }
