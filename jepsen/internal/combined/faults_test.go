@@ -90,9 +90,12 @@ func (c *config) drawPlan(r *rand.Rand) {
 		}
 	}
 
-	if c.Enabled[withFlapping] {
+	switch {
+	case c.Enabled[withFlapping]:
 		p.drawFlapping(faults)
-	} else {
+	case c.Enabled[withRollouts]:
+		p.drawRollouts(faults, changes)
+	default:
 		p.drawIncidents(faults, changes)
 	}
 

@@ -96,6 +96,9 @@ func only(names ...string) preset {
 func checkSeed(t *testing.T, seed uint64, forced preset) {
 	t.Helper()
 	c := drawConfig(seed, forced)
+	if forced == nil && hasRollouts(seed) {
+		c = drawRolloutConfig(seed)
+	}
 	c.plan = capture.PlanOrOverride(t, c.plan)
 
 	if out := runSeed(t, c, (*capture.Log).Save); out.Report.Valid() != checker.Valid {

@@ -185,6 +185,9 @@ func checkPreset(t *testing.T, events []string, drawSeed func(seed uint64) confi
 		}
 	})
 
+	for _, event := range events {
+		t.Logf("%d times: %s", seen.Counts()[event], event)
+	}
 	if missing := seen.Missing(events...); len(missing) > 0 {
 		t.Errorf("events never occurred: %q", missing)
 	}

@@ -45,6 +45,7 @@ type simulation struct {
 	tasks       sync.WaitGroup // the causal clients, and the trackers of layout changes
 	quiescence  checker.Report
 	calls       []*model.Call
+	trims       trimCounter
 
 	mu       sync.Mutex       // guards the fields below
 	changes  []evidence.Fault // see model.Options
@@ -73,6 +74,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	ctx, cancel := context.WithCancel(ctx)
 	s := &simulation{config: c, ctx: ctx, lab: l, inspector: &in}
 	s.Opened = opened
+	s.trims.counted = make(map[processMetric]int)
 	s.cluster = &labCluster{Sometimes: l.Sometimes, Host: l.Net.Host(clientHost), lab: l}
 	dumps, runErr := s.run(log)
 	out := l.Evidence()
@@ -168,6 +170,9 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	}
 	s.workload.AwaitLoad()
 	s.countBackgroundWork()
+	if err := s.countTrims(lab.Step{Do: lab.EndHeal}); err != nil {
+		return nil, err
+	}
 
 	// End the faults, and wait for the replicas to converge without any reads.
 	if s.Enabled[withAutoManage] {
@@ -275,6 +280,9 @@ func (s *simulation) applyPlan() error {
 		if isLayoutChange(step) && step.At > runLength+time.Second {
 			s.awaitCollection()
 		}
+		if err := s.countTrims(step); err != nil {
+			return err
+		}
 		if err := s.lab.Do(s.ctx, step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
@@ -327,6 +335,7 @@ func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 		s.startSequences(r, victim, sequenceLead)
 		s.startSequences(r, victim, draw.Pick(r, 100*time.Millisecond, 500*time.Millisecond))
 	case s.Enabled[withFlapping]:
+	case s.Enabled[withRollouts] && (step.Do == lab.EndStart || r.IntN(4) > 0): // such a plan has about a hundred steps
 	case victim != nil && s.Enabled[features.WithSweeps] && step.Do != lab.EndStart:
 		s.workload.Sweep(r, func() features.Node { return labNode{victim, s.cluster} })
 	case victim != nil:

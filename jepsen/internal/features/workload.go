@@ -111,6 +111,9 @@ func (w *Workload) Start() {
 			w.tasks.Go(func() { f.run(w, draw.NewRand(w.Seed, "run "+f.Name)) })
 		}
 	}
+	if w.Enabled[WithBusyKeys] {
+		w.actions.Go(w.keepKeysBusy)
+	}
 	w.actions.Go(func() {
 		defer stopLoad()
 		w.generateLoad()

@@ -42,6 +42,7 @@ func Tests() map[string]string {
 		"updates":      "TestSimulation_SharedUpdates",     // a preset of combined
 		"membership":   "TestSimulation_AutoManage",        // a preset of combined
 		"liveness":     "TestSimulation_Liveness",          // a preset of combined
+		"rollouts":     "TestSimulation_Rollouts",          // a preset of combined
 		"brief":        "TestSimulation_Brief",             // three nodes for ten seconds, to cover many seeds
 		"swarm":        "TestSimulation_Swarm",             // a preset: five nodes, with a subset of the basic faults
 		"changes":      "TestSimulation_LayoutChanges",     // a preset: joins, removals and replacements
