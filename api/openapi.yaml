@@ -249,6 +249,9 @@ paths:
         With `If-None-Match: *` the request only creates. With `If-Match: *` it only rotates.
 
         If the caller's token has an expiry, neither the new secret nor the previous one outlives it.
+
+        A cluster holds up to 1,000 tokens. At that limit, a new token replaces the one that expired
+        first, and the status is 400 if none has expired.
       parameters:
         - {name: If-Match, in: header, description: "`*`: the token must exist.", schema: {type: string}}
         - {name: If-None-Match, in: header, description: "`*`: do not rotate an existing token.", schema: {type: string}}
@@ -323,7 +326,7 @@ paths:
       description: |
         Requires the right `admin`. The token expires no later than the caller's own. The request is
         idempotent and never changes an existing token: the status is 412 if a different token has
-        the same name or secret.
+        the same name or secret. At the limit of 1,000 tokens, the one that expired first is removed.
       requestBody:
         content:
           application/json:

@@ -2,8 +2,10 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -92,11 +94,48 @@ func (c *call) handlePutToken() int {
 		if !issuer.IsToken(t.Name) {
 			t.Creator = issuer.Name()
 		}
-		return s.WithToken(t), err
+		if err != nil {
+			return s, err
+		}
+		return withTokenInLimit(s, t, c.clusterTime())
 	})
 
 	t, _ := s.Token(c.route.token)
 	return c.writeResult(wire.NewToken{Token: wire.TokenOf(t), Secret: secret, Capped: capped}, err)
+}
+
+// withTokenInLimit is like Settings.WithToken, but if t would exceed ring.MaxTokens, it replaces the token that expired
+// first. Expired tokens are not removed any earlier, because they can still be listed, and rotated with a new lifetime.
+func withTokenInLimit(s ring.Settings, t ring.Token, now time.Time) (ring.Settings, error) {
+	all := s.Tokens.All()
+	if _, exists := s.Token(t.Name); exists || len(all) < ring.MaxTokens {
+		return s.WithToken(t), nil
+	}
+
+	oldest := slices.MinFunc(all, func(a, b ring.Token) int { return cmp.Compare(lastSecretExpiry(a), lastSecretExpiry(b)) })
+	if lastSecretExpiry(oldest) > now.UnixMilli() {
+		return s, fmt.Errorf("%w: cannot add token %q, because the cluster has reached its limit of %d tokens and none has expired; revoke one first",
+			request.ErrBadValue, t.Name, ring.MaxTokens)
+	}
+	return s.WithoutToken(oldest.Name).WithToken(t), nil
+}
+
+// lastSecretExpiry returns the Unix time in milliseconds from which no secret of t is valid, or math.MaxInt64 for never.
+// After a rotation that shortens the lifetime, the previous secret can outlive the new one.
+func lastSecretExpiry(t ring.Token) int64 {
+	if t.Expires == 0 {
+		return math.MaxInt64
+	}
+	return max(t.Expires, t.FormerExpires)
+}
+
+// clusterTime returns the time by which tokens are removed. This node's own clock would revoke a valid token if it
+// were ahead.
+func (c *call) clusterTime() time.Time {
+	if clock, ok := c.server.keys.(clusterClock); ok {
+		return clock.Now()
+	}
+	return time.Now()
 }
 
 // issuer returns the caller of a request that issues a token. The new token may not outlive the caller's own token. If
@@ -141,7 +180,10 @@ func (c *call) handleImportToken() int {
 			return s, nil
 		}
 		proposed = true
-		return s.WithToken(imported), checkTokenConflicts(s, imported)
+		if err := checkTokenConflicts(s, imported); err != nil {
+			return s, err
+		}
+		return withTokenInLimit(s, imported, c.clusterTime())
 	})
 
 	stored, _ := s.Token(record.Name)

@@ -10,9 +10,12 @@ import (
 	"github.com/hengedb/henge/internal/formatlevel"
 )
 
-// Limits on access tokens, which are part of the cluster state and so are held in memory by every node.
+// MaxTokens limits the number of access tokens, which are part of the cluster state and so are held in memory by every
+// node.
+const MaxTokens = 1000
+
+// Limits on the size of one token.
 const (
-	maxTokens         = 1000
 	maxGrants         = 16 // entries in one token's list of rights
 	maxRightsPerGrant = 16
 	maxRightBytes     = 16
@@ -170,8 +173,8 @@ func (st *State) checkAccess(s Settings) error {
 // validateTokens checks the structure of the tokens. It accepts unknown rights, which a later release may define.
 func (st *State) validateTokens() error {
 	tokens := st.Settings.Tokens.All()
-	if len(tokens) > maxTokens {
-		return fmt.Errorf("%d tokens: want at most %d", len(tokens), maxTokens)
+	if len(tokens) > MaxTokens {
+		return fmt.Errorf("%d tokens: want at most %d", len(tokens), MaxTokens)
 	}
 
 	for i, t := range tokens {

@@ -50,7 +50,7 @@ func TestWithToken_SortedCopyOnWrite(t *testing.T) {
 
 func TestWithSettings_InvalidTokens(t *testing.T) {
 	d := stateAtLevels(t, 2, 2, 2)
-	many := make(Tokens, maxTokens+1)
+	many := make(Tokens, MaxTokens+1)
 	for i := range many {
 		many[i] = testToken(fmt.Sprintf("t%04d", i))
 	}

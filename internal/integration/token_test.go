@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/ring"
 )
 
 // Each node verifies tokens locally, even during a network partition. A token revoked on one side stays valid on the
@@ -81,6 +84,51 @@ func TestToken_VerifiedLocallyDuringPartition(t *testing.T) {
 		for _, node := range []string{"n1", "n2", "n3"} {
 			if code := send(node, till, "GET", key, "").Code; code != http.StatusUnauthorized {
 				t.Errorf("after healing, %s returned %d for a revoked token", node, code)
+			}
+		}
+	})
+}
+
+// A pipeline that issues a short-lived token for each job never fills the limit, and no valid token is removed for it.
+func TestToken_ExpiredOnesMakeRoom(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		time.Sleep(10 * time.Second) // until the format level allows tokens
+
+		// All but two places are taken by tokens that never expire.
+		must.Get(c.nodes[0].SetSettings(t.Context(), func(s ring.Settings) (ring.Settings, error) {
+			var lasting ring.Tokens
+			for i := range ring.MaxTokens - 2 {
+				lasting = append(lasting, ring.Token{Name: fmt.Sprintf("app-%03d", i), Hash: make([]byte, sha256.Size)})
+			}
+			s.Tokens = &lasting
+			return s, nil
+		}))(t)
+
+		issue := func(job, want int) {
+			t.Helper()
+			const body = `{"rights":[{"bucket":"orders","can":["read"]}],"ttl":"15s"}`
+			w := httptest.NewRecorder()
+			c.nodes[job%3].Handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, fmt.Sprint("/v1/tokens/job-", job), strings.NewReader(body)))
+			if w.Code != want {
+				t.Fatalf("job %d: status %d, want %d: %s", job, w.Code, want, w.Body)
+			}
+		}
+		for job := range 4 {
+			time.Sleep(10 * time.Second)
+			issue(job, http.StatusOK)
+		}
+		issue(4, http.StatusBadRequest) // the tokens of the last two jobs are still valid
+
+		time.Sleep(time.Second)
+		for i, node := range c.nodes {
+			w := httptest.NewRecorder()
+			node.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, wire.AllTokens, nil))
+			var listing wire.Tokens
+			must.Do(t, json.Unmarshal(w.Body.Bytes(), &listing))
+
+			all := listing.Tokens
+			if n := len(all); n != ring.MaxTokens || all[n-2].Name != "job-2" || all[n-1].Name != "job-3" {
+				t.Errorf("%s has %d tokens, which end with %+v", hostOf(i), n, all[n-2:])
 			}
 		}
 	})
