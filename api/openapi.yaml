@@ -27,13 +27,13 @@ info:
     `--web-host`. Pages from a host listed in `--web-host` may make cross-origin requests: the node
     responds to `OPTIONS` preflights and allows all methods and headers.
 
-    A request that requires a right must carry a token in `Authorization: Bearer`, unless the cluster
-    setting `anonymous` grants that right to everyone. A missing or invalid token returns 401
+    A request that requires a right must carry a token, in `Authorization: Bearer` or as the password of
+    Basic authentication, unless the cluster setting `anonymous` grants that right to everyone. A missing or invalid token returns 401
     `unauthenticated`. A token that lacks the right returns 403 `forbidden`, and `detail` names the
     right and the bucket. `/`, `/livez`, `/readyz`, `/joinedz` and this document are public.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers: [{url: "http://127.0.0.1:7420"}]
-security: [{}, {token: []}]
+security: [{}, {token: []}, {password: []}]
 tags:
   - {name: keys, description: "Read, write, list and watch keys."}
   - {name: locks, description: "Acquire, renew and release locks with fencing tokens."}
@@ -1466,6 +1466,12 @@ paths:
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: A token issued through `/v1/tokens`.}
+    password:
+      type: http
+      scheme: basic
+      description: |
+        The same token as the password, with any user name. A password that does not begin with `henge_`
+        counts as no token. `WWW-Authenticate` never offers this scheme, so send it with the first request.
   parameters:
     bucket:
       name: bucket

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -40,14 +42,24 @@ func newToken(name string, right access.Right) (secret string, made ring.Token) 
 	return "Bearer " + secret, ring.Token{Name: name, Hash: hash, Rights: []ring.Grant{g}}
 }
 
-// Every route is requested with each right, without a token, and with invalid tokens.
+// proxyLogin is the Authorization header for the user x and the password y.
+const proxyLogin = "Basic eDp5"
+
+// asPassword converts an Authorization header from a bearer token to Basic authentication.
+func asPassword(bearer string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte("ci:"+strings.TrimPrefix(bearer, "Bearer ")))
+}
+
+// Every route is requested with each right, without a token, and with invalid tokens, in both schemes.
 func TestAuth_EveryRoute(t *testing.T) {
 	rights := []access.Right{access.Read, access.Write, access.List, access.Own, access.Metrics, access.Admin}
 	var tokens []ring.Token
 	secrets := make(map[string]access.Right)
 	for _, right := range rights {
 		secret, made := newToken(string(right), right)
-		secrets[secret], tokens = right, append(tokens, made)
+		secrets[secret] = right
+		secrets[asPassword(secret)] = right
+		tokens = append(tokens, made)
 	}
 	expired, made := newToken("expired", access.Admin)
 	made.Expires = 1
@@ -67,7 +79,7 @@ func TestAuth_EveryRoute(t *testing.T) {
 			switch {
 			case w.Code == http.StatusForbidden:
 				want = `Bearer realm="henge", error="insufficient_scope"`
-			case w.Code == http.StatusUnauthorized && strings.HasPrefix(authorization, "Bearer "):
+			case w.Code == http.StatusUnauthorized && authorization != "" && authorization != proxyLogin:
 				want = `Bearer realm="henge", error="invalid_token"`
 			case w.Code == http.StatusUnauthorized:
 				want = `Bearer realm="henge"`
@@ -88,10 +100,37 @@ func TestAuth_EveryRoute(t *testing.T) {
 			}
 		}
 
-		for _, bad := range []string{"", expired, unknown, "Bearer x", "Basic eDp5"} {
+		for _, bad := range []string{"", expired, unknown, "Bearer x", asPassword(expired), asPassword(unknown), proxyLogin} {
 			if code := statusWith(bad); code == http.StatusUnauthorized == (r.Right == access.Anyone) {
 				t.Errorf("%s %s returned %d for %q", r.Method, path, code, bad)
 			}
+		}
+	}
+}
+
+// Neither a password nor its encoding reaches the log, a span or a response, whether it is accepted or not.
+func TestAuth_PasswordIsNotRevealed(t *testing.T) {
+	admin, root := newToken("root", access.Admin)
+	reads, reader := newToken("reader", access.Read)
+	unknown, _ := newToken("unknown", access.Admin)
+
+	for bearer, status := range map[string]int{admin: 200, reads: 403, unknown: 401, admin + "x": 401} {
+		var output bytes.Buffer
+		node := restrictedNode(root, reader)
+		h := must.Get(api.New(api.Options{
+			Keys: node, Admin: node, Logger: slog.New(slog.NewTextHandler(&output, nil)),
+			Tracer: func(s trace.Span) { fmt.Fprintf(&output, "span %+v\n", s) },
+		}))(t)
+		header := asPassword(bearer)
+		r := requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/b", `{"policy":"lww"}`, "Authorization", header, "Traceparent", testTraceparent)), status)
+		fmt.Fprint(&output, r.Header, r.body)
+
+		text := output.String()
+		if !strings.Contains(text, "audit=true") || !strings.Contains(text, "span ") {
+			t.Errorf("status %d: the audit log or the span is missing: %s", status, text)
+		}
+		if strings.Contains(text, "henge_") || strings.Contains(text, strings.TrimPrefix(header, "Basic ")) {
+			t.Errorf("status %d: the password is revealed: %s", status, text)
 		}
 	}
 }

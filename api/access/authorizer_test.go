@@ -2,6 +2,7 @@ package access_test
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"strings"
 	"testing"
@@ -128,6 +129,45 @@ func TestNeed_InvalidTokenIsAnonymous(t *testing.T) {
 	}
 	if *s = s.WithoutToken("a"); denialReason(t, j, good, access.Read, "b") != access.Unknown {
 		t.Error("a revoked token is still valid")
+	}
+}
+
+// Only a password with the prefix of issued tokens is a token. All other Basic credentials count as none.
+func TestNeed_BasicAuthentication(t *testing.T) {
+	token, hash := access.NewSecret()
+	signed := newClusterSecret(t)
+	j := newJudge(restrictedSettings(ring.Token{Name: "ci", Hash: hash, Rights: []ring.Grant{{Can: []string{"admin"}}}}))
+	j.IsAdmin = func(token string) bool { return signed.IsAdmin(token, time.Now()) }
+	basic := func(credentials string) string {
+		return "Basic " + base64.StdEncoding.EncodeToString([]byte(credentials))
+	}
+
+	const noToken, invalid = `Bearer realm="henge"`, `Bearer realm="henge", error="invalid_token"`
+	for name, tc := range map[string]struct{ header, challenge string }{
+		"any user":                {basic("someone:" + token), ""},
+		"no user":                 {basic(":" + token), ""},
+		"long user":               {basic(strings.Repeat("u", 320) + ":" + token), ""},
+		"lower case and spaces":   {strings.Replace(basic("ci:"+token), "Basic", "basic ", 1), ""},
+		"truncated token":         {basic("ci:" + token[:20]), invalid},
+		"password of a proxy":     {basic("ci:hunter2"), noToken},
+		"token as the user":       {basic(token + ":"), noToken},
+		"no colon":                {basic(token), noToken},
+		"colon in the password":   {basic("ci:x:" + token), noToken},
+		"not encoded":             {"Basic ci:" + token, noToken},
+		"garbage after the token": {basic("ci:"+token) + "!", noToken},
+		"signed admin token":      {basic("ci:" + signed.AdminToken(time.Now())), noToken},
+	} {
+		challenge := ""
+		if err := j.Caller([]string{tc.header}).Need(access.Read, "b"); err != nil {
+			denial, ok := errors.AsType[*access.Denial](err)
+			if !ok {
+				t.Fatalf("%s: %v", name, err)
+			}
+			challenge = denial.Challenge()
+		}
+		if challenge != tc.challenge {
+			t.Errorf("%s: challenge %q, want %q", name, challenge, tc.challenge)
+		}
 	}
 }
 

@@ -46,11 +46,12 @@ type Denial struct {
 	Bucket   string // empty for a cluster-wide right
 	Token    string // the token's name, or "" if the token is missing or invalid
 	reason   string
-	hasToken bool // the request has a bearer token, valid or not
+	hasToken bool // the request has a token, valid or not
 }
 
 // Challenge returns the value of the WWW-Authenticate header, from which a client can determine whether to renew its
-// token (RFC 6750).
+// token (RFC 6750). It never offers Basic, because a browser would then prompt for a token, and attach it to later
+// requests by itself, including those that other sites cause.
 func (d *Denial) Challenge() string {
 	switch {
 	case d.Why == Forbidden:
@@ -102,7 +103,7 @@ func (c *Caller) Need(r Right, bucket string) error {
 		return c.err
 	}
 
-	d := &Denial{Why: c.why, Right: r, reason: c.reason, hasToken: bearerToken(c.header) != ""}
+	d := &Denial{Why: c.why, Right: r, reason: c.reason, hasToken: extractToken(c.header) != ""}
 	if c.why == "" {
 		d.Why = Forbidden
 		d.Token = c.token.Name
@@ -156,7 +157,7 @@ func (c *Caller) identify() {
 	}
 	c.identified = true
 
-	token := bearerToken(c.header)
+	token := extractToken(c.header)
 
 	// Issued tokens are looked up by their hash. Anything of another form can only be an administrator's token.
 	h, wellFormed := hashToken(token)

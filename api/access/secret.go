@@ -12,8 +12,9 @@ const (
 	secretPrefix = "henge_"
 	// secretBytes gives 256 bits of entropy, so a fast, unsalted hash is sufficient.
 	secretBytes = 32
-	// maxAuthorizationLen exceeds the length of any valid Authorization header.
-	maxAuthorizationLen = 256
+	// maxAuthorizationLen exceeds the length of any bearer token, and leaves room for a user name of 320 bytes, such as
+	// an email address, in Basic authentication.
+	maxAuthorizationLen = 512
 )
 
 // secretHash is the SHA-256 of a token's secret. The cluster never stores the secret itself.
@@ -40,15 +41,31 @@ func hashToken(token string) (secretHash, bool) {
 	return sha256.Sum256(raw[:]), true
 }
 
-// bearerToken extracts the token from the Authorization header. It returns "" if the header is absent, repeated, too
-// long or uses another scheme.
-func bearerToken(header []string) string {
+// extractToken returns the token in the Authorization header, which is a bearer token or the password of Basic
+// authentication. It returns "" if the header is absent, repeated, too long or uses another scheme.
+func extractToken(header []string) string {
 	if len(header) != 1 || len(header[0]) > maxAuthorizationLen {
 		return ""
 	}
-	scheme, token, _ := strings.Cut(header[0], " ")
-	if !strings.EqualFold(scheme, "Bearer") {
+
+	scheme, credentials, _ := strings.Cut(header[0], " ")
+	credentials = strings.Trim(credentials, " ")
+	switch {
+	case strings.EqualFold(scheme, "Bearer"):
+		return credentials
+	case strings.EqualFold(scheme, "Basic"):
+		return passwordToken(credentials)
+	}
+	return ""
+}
+
+// passwordToken returns the password in the credentials of Basic authentication (RFC 7617), and ignores the user name.
+// It returns "" for a password without secretPrefix, which may be meant for a proxy that uses this scheme itself.
+func passwordToken(credentials string) string {
+	decoded, err := base64.StdEncoding.DecodeString(credentials)
+	_, password, _ := strings.Cut(string(decoded), ":")
+	if err != nil || !strings.HasPrefix(password, secretPrefix) {
 		return ""
 	}
-	return strings.Trim(token, " ")
+	return password
 }
