@@ -91,7 +91,7 @@ func badParams() map[string]badRequest {
 		"w on get":                            {get("w=1"), 400, code, "w"},
 		"sync on get":                         {get("sync=true"), 400, code, "sync"},
 		"unknown siblings value":              {get("siblings=newest"), 400, code, "siblings"},
-		"siblings on put":                     {put("siblings=latest"), 400, code, "siblings"},
+		"unknown siblings value on put":       {put("siblings=newest"), 400, code, "siblings"},
 		"both sibling and siblings":           {get("siblings=latest&sibling=x"), 400, code, "siblings"},
 		"unknown parameter":                   {put("banana=1"), 400, code, "banana"},
 		"uppercase parameter":                 {put("W=1"), 400, code, "W"},

@@ -137,6 +137,26 @@ func TestSiblings_Latest(t *testing.T) {
 	}
 }
 
+// A program that has one URL for a key can use ?siblings=latest with every method. A write ignores it.
+func TestSiblings_LatestOnEveryMethod(t *testing.T) {
+	h := openCarts(t)
+	const latest = key + "?siblings=latest"
+	absent := requireStatus(t, doRequest(t, h, newRequest("GET", latest, "")), 404).Header.Get(wire.Context)
+	for _, value := range []string{"left", "right"} {
+		requireStatus(t, doRequest(t, h, newRequest("PUT", latest, value, wire.Context, absent)), 204)
+	}
+	requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 300)
+
+	requireStatus(t, doRequest(t, h, newRequest("PUT", latest, "only")), 204)
+	if got := requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 200); got.body != "only" {
+		t.Errorf("got %q after a put without a context", got.body)
+	}
+	requireStatus(t, doRequest(t, h, newRequest("DELETE", latest, "")), 204)
+	requireStatus(t, doRequest(t, h, newRequest("GET", latest, "")), 404)
+
+	requireStatus(t, doRequest(t, h, newRequest("PATCH", alice+"?siblings=latest", `{"a":1}`, "Content-Type", wire.MergePatch)), 204)
+}
+
 func TestPreconditions_ETags(t *testing.T) {
 	h := openNode(t).Handler()
 	requireStatus(t, doRequest(t, h, newRequest("PUT", key, "0", "If-Match", "*")), 412)

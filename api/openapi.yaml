@@ -653,6 +653,7 @@ paths:
         - $ref: "#/components/parameters/sync"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/defaultTimeout"
+        - $ref: "#/components/parameters/siblings"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
@@ -713,6 +714,7 @@ paths:
         - $ref: "#/components/parameters/sync"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/defaultTimeout"
+        - $ref: "#/components/parameters/siblings"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
@@ -763,6 +765,7 @@ paths:
         - $ref: "#/components/parameters/sync"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/defaultTimeout"
+        - $ref: "#/components/parameters/siblings"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
@@ -1552,7 +1555,8 @@ components:
       description: |
         `latest`: if the key has siblings, return 200 with the newest instead of 300 with all of them.
         `Henge-Siblings` gives their number. The response has no `Henge-Context` or `ETag`, because a
-        write that used them would replace values that the client has not seen.
+        write that used them would replace values that the client has not seen. A write ignores this
+        parameter, so that one URL serves all methods.
       schema: {type: string, enum: [latest]}
     conflicts:
       name: conflicts
