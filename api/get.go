@@ -114,7 +114,7 @@ func (c *call) writeConditionally(tag string, s request.Sibling, siblings int) i
 	switch unmet := conds.firstUnmet(tag, modified); unmet {
 	case "":
 		c.setHeader(wire.Siblings, strconv.Itoa(siblings))
-		return c.writeSibling(http.StatusOK, s)
+		return c.writeRange(tag, s)
 	case ifMatch, ifUnmodifiedSince:
 		return c.fail(problem.Field(unmet, fmt.Errorf("%w: %s", request.ErrPrecondition, describeUnmet(unmet, tag, modified))))
 	}
@@ -178,7 +178,7 @@ func (c *call) writeSibling(status int, s request.Sibling) int {
 func (c *call) writeSiblingByID(value request.Value, id string) int {
 	for _, s := range value.Siblings {
 		if s.ID == id {
-			return c.writeSibling(http.StatusOK, s)
+			return c.writeRange(s.ID, s)
 		}
 	}
 	return c.fail(problem.Field("sibling", fmt.Errorf("%w: the key has no sibling %q", request.ErrNotFound, id)))

@@ -17,6 +17,7 @@ var (
 	ErrMethod   = errors.New("method not allowed")
 	ErrEncoding = errors.New("unsupported content encoding")
 	ErrType     = errors.New("unsupported content type")
+	ErrRange    = errors.New("byte range not satisfiable")
 	ErrOrigin   = errors.New("request from an untrusted web origin")
 	ErrSlowBody = errors.New("request body was sent too slowly")
 	ErrCanceled = errors.New("canceled by the client")
@@ -52,6 +53,7 @@ func buildTable() []Row {
 	all := []Row{
 		{ErrEncoding, "unsupported_encoding", http.StatusUnsupportedMediaType, "Unsupported content encoding", "Content-Encoding", 0},
 		{ErrType, "unsupported_type", http.StatusUnsupportedMediaType, "Unsupported content type", "Content-Type", 0},
+		{ErrRange, "range_not_satisfiable", http.StatusRequestedRangeNotSatisfiable, "The byte range is outside the value", "Range", 0},
 		{ErrSlowBody, "slow_body", http.StatusRequestTimeout, "Request body was sent too slowly", "body", 0},
 		{ErrOrigin, "cross_origin", http.StatusForbidden, "Cross-origin request blocked", "Origin", 0},
 		{ErrNoRoute, "no_route", http.StatusNotFound, "No such path", "path", 0},

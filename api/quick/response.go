@@ -200,8 +200,8 @@ func (w *responseWriter) omitsHeader(name string) bool {
 	switch name {
 	case "Content-Length":
 		return w.status == http.StatusNoContent
-	case "Cache-Control", "Content-Security-Policy", "Date", "Vary", "X-Content-Type-Options":
-		return w.framed != nil // only browsers and caches need these, and they do not use wire.Frame
+	case "Accept-Ranges", "Cache-Control", "Content-Security-Policy", "Date", "Vary", "X-Content-Type-Options":
+		return w.framed != nil // only browsers, caches and downloaders need these, and they do not use wire.Frame
 	}
 	return false
 }
