@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
@@ -45,6 +47,30 @@ func TestPatch_PartialUpdates(t *testing.T) {
 	}
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", alice, "")), 204)
 	requireStatus(t, doRequest(t, h, newRequest("GET", alice, "")), 404)
+}
+
+// The expiry of a field modifies its document.
+func TestPatch_FieldExpiryAdvancesLastModified(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := openCarts(t)
+		requireStatus(t, doRequest(t, h, newRequest("PATCH", alice, `{"note":"x"}`, "Content-Type", wire.MergePatch)), 204)
+		requireStatus(t, doRequest(t, h, newRequest("PATCH", alice, `{"code":"y"}`, "Content-Type", wire.MergePatch, wire.TTL, "3s")), 204)
+		written := requireStatus(t, doRequest(t, h, newRequest("GET", alice, "")), 200).Header.Get("Last-Modified")
+
+		time.Sleep(2 * time.Second)
+		requireStatus(t, doRequest(t, h, newRequest("GET", alice, "", "If-Modified-Since", written)), 304)
+
+		time.Sleep(2 * time.Second)
+		requireStatus(t, doRequest(t, h, newRequest("HEAD", alice, "", "If-Modified-Since", written)), 200)
+		requireStatus(t, doRequest(t, h, newRequest("DELETE", alice, "", "If-Unmodified-Since", written)), 412)
+		got := requireStatus(t, doRequest(t, h, newRequest("GET", alice, "", "If-Modified-Since", written)), 200)
+		if got.body != `{"note":"x"}` {
+			t.Errorf("after the expiry, the document is %s", got.body)
+		}
+
+		time.Sleep(2 * time.Second)
+		requireStatus(t, doRequest(t, h, newRequest("GET", alice, "", "If-Modified-Since", got.Header.Get("Last-Modified"))), 304)
+	})
 }
 
 func TestPatch_PreconditionsAndRetries(t *testing.T) {

@@ -94,7 +94,7 @@ func (rp *Path) readValue(ctx context.Context, q *Request) (request.Value, error
 	if err != nil {
 		return request.Value{}, err
 	}
-	value, err := rp.ToValue(q.Placement.State, q.Bucket, q.Key, res.object)
+	value, err := rp.toReadValue(q.Placement.State, q.Bucket, q.Key, res.object)
 	if err == nil && q.Options.Conflicts {
 		err = renderConflicts(&value, q.Bucket, res.object.Live(rp.ClusterTime.Time()))
 	}

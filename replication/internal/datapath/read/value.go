@@ -45,6 +45,31 @@ func (rp *Path) ToValue(state *ring.State, bucket ring.Bucket, key storage.Key, 
 	return value, nil
 }
 
+// toReadValue is ToValue for gets. It counts the expiry of a document's field as a modification, or If-Modified-Since
+// would miss it. Scans and change feeds keep the time of the last write, by which backups order a key's records.
+func (rp *Path) toReadValue(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) (request.Value, error) {
+	if bucket.Policy != ring.PolicyMerge {
+		return rp.ToValue(state, bucket, key, o)
+	}
+
+	// Take the time first, so that ToValue omits every field that we count as expired.
+	now := rp.ClusterTime.Time()
+	value, err := rp.ToValue(state, bucket, key, o)
+	if err != nil || len(value.Siblings) == 0 {
+		return value, err
+	}
+
+	rendered := &value.Siblings[0]
+	for i := range o.Siblings {
+		entry := &o.Siblings[i]
+		isExpiredField := entry.ContentType != causal.ExpiryEntry && causal.IsExpired(entry.Expiry, now)
+		if isExpiredField && entry.Expiry > rendered.Modified.UnixMilli() {
+			rendered.Modified = expiryTime(entry.Expiry)
+		}
+	}
+	return value, nil
+}
+
 // ToListedValue is ToValue for scans and change feeds. It also reports the expiry of a document's fields, and omits a
 // document that a new one has succeeded.
 func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) (request.Value, error) {
