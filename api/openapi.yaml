@@ -2754,6 +2754,7 @@ components:
             free: {type: integer}
             total: {type: integer}
             mark: {type: integer}
+            store: {description: "The size of the node's own database files. Omitted if it is unknown.", type: integer}
             full_in_ns: {description: "Estimated time until `mark` is reached, at the growth rate of recent hours. Reported only if it is under three days.", type: integer}
           unevaluatedProperties: false
         work:

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -283,28 +284,44 @@ func (vb *verdictBuilder) adviseLowDisks() {
 		if n.Status == nil || n.Status.Disk == nil {
 			continue
 		}
-		if n.Status.Room != "" {
+
+		d := n.Status.Disk
+		isLow := d.FullIn > 0 || d.Free < max(min(d.Total/minFreeDivisor, maxFreeThreshold), 2*d.Mark)
+		switch {
+		case n.Status.Room != "" && isFilledByOthers(d):
+			vb.addTodo("", "The disk of %s is full. %s", n.Name, describeOtherFiles(d))
+		case n.Status.Room != "":
 			full = append(full, n.Name)
 			vb.adviseReclaim(n.Name, n.Status)
-			continue
-		}
-		d, soon := n.Status.Disk, ""
-		if d.FullIn > 0 {
-			soon = " At the current growth rate, that is in about " + humanize.ApproxDuration(d.FullIn) + "."
-		}
-		if soon != "" || d.Free < max(min(d.Total/minFreeDivisor, maxFreeThreshold), 2*d.Mark) {
-			condition := "is nearly full"
-			if soon != "" {
-				condition = "is filling up"
-			}
-			vb.addTodo("", "The disk of %s %s: %s of %s are free, and below %s it rejects puts.%s Add a node, or delete data.",
-				n.Name, condition, request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark), soon)
+		case isLow && isFilledByOthers(d):
+			vb.addTodo("", "The disk of %s %s %s", n.Name, describeLowDisk(d), describeOtherFiles(d))
+		case isLow:
+			vb.addTodo("", "The disk of %s %s Add a node, or delete data.", n.Name, describeLowDisk(d))
 			vb.adviseReclaim(n.Name, n.Status)
 		}
 	}
 	if len(full) > 0 {
 		vb.addTodo("", "To free space on %s, delete keys or drop a bucket.", humanize.List(full))
 	}
+}
+
+func describeLowDisk(d *request.Disk) string {
+	space := fmt.Sprintf("%s of %s are free, and below %s it rejects puts.", request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark))
+	if d.FullIn > 0 {
+		return "is filling up: " + space + " At the current growth rate, that is in about " + humanize.ApproxDuration(d.FullIn) + "."
+	}
+	return "is nearly full: " + space
+}
+
+// isFilledByOthers reports whether the node's store is less than a tenth of the used space, so that deleting keys would
+// hardly help. Nodes of release 0.11.0 and earlier do not report the size of their store.
+func isFilledByOthers(d *request.Disk) bool {
+	return d.Store > 0 && d.Store < (d.Total-d.Free)/10
+}
+
+func describeOtherFiles(d *request.Disk) string {
+	return fmt.Sprintf("The node's data is only %s of the %s in use, so remove other files, or give it a disk of its own.",
+		request.Size(d.Store), request.Size(d.Total-d.Free))
 }
 
 // adviseReclaim reports the space that the largest buckets and deleted and expired values take on a node whose disk is low.

@@ -291,7 +291,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		},
 		"a disk is nearly full": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
-				nodes[1].Status.Disk = &request.Disk{Free: 9 << 30, Total: 100 << 30, Mark: 256 << 20}
+				nodes[1].Status.Disk = &request.Disk{Free: 9 << 30, Total: 100 << 30, Mark: 256 << 20, Store: 85 << 30}
 				nodes[2].Status.Disk = &request.Disk{Free: 60 << 30, Total: 9000 << 30, Mark: 256 << 20}
 				largest := []request.BucketUsage{{Name: "logs", Bytes: 80 << 30}, {Name: "carts", Bytes: 1 << 20}}
 				nodes[1].Status.LargestBuckets, nodes[2].Status.LargestBuckets = largest, largest
@@ -300,6 +300,14 @@ func TestVerdict_Incidents(t *testing.T) {
 				"The disk of n2 is nearly full: 9.0 GiB of 100.0 GiB are free, and below 256.0 MiB it rejects puts. Add a node, or delete data.",
 				"The largest buckets on n2: logs (80.0 GiB) and carts (1.0 MiB).",
 			},
+		},
+		"other programs fill the disks": {
+			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
+				nodes[1].Status.Disk = &request.Disk{Free: 9 << 30, Total: 100 << 30, Mark: 256 << 20, Store: 31 << 20}
+				nodes[1].Status.LargestBuckets = []request.BucketUsage{{Name: "carts", Bytes: 1 << 20}}
+			}}, served, "Any node may be switched off.",
+			[]string{"The disk of n2 is nearly full: 9.0 GiB of 100.0 GiB are free, and below 256.0 MiB it rejects puts. " +
+				"The node's data is only 31.0 MiB of the 91.0 GiB in use, so remove other files, or give it a disk of its own."},
 		},
 		"a disk will be full in some days": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {

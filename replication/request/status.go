@@ -124,6 +124,8 @@ type Disk struct {
 	Free  int64 `json:"free"`  // the free disk space in bytes
 	Total int64 `json:"total"` // the size of the file system in bytes
 	Mark  int64 `json:"mark"`  // the free space watermark, below which the node rejects client puts
+	// Store is the size of the node's own database files in bytes, or 0 if it is unknown.
+	Store int64 `json:"store,omitempty"`
 	// FullIn estimates the time until Free reaches the watermark, from the growth of the last hours. It is 0 if that is
 	// more than three days away.
 	FullIn time.Duration `json:"full_in_ns,omitempty"`

@@ -17,7 +17,7 @@ const standaloneAlarm = "this node runs standalone, so the other members may wel
 	"do not force a layout or give it RPC and gossip addresses; restore a backup into a new node instead"
 
 // Status returns this node's view of the cluster. It does not contact other nodes.
-func (op *Operator) Status(context.Context) request.Status {
+func (op *Operator) Status(ctx context.Context) request.Status {
 	s := request.Status{Node: op.self, Name: op.opts.Name, Version: op.opts.Version, Exposed: op.opts.Exposed(), Secrets: op.opts.Secrets()}
 	s.Work = op.opts.Workers.States()
 	if err := op.opts.Gate.Ready(); err != nil {
@@ -37,6 +37,9 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.LargestBuckets = op.largestBuckets()
 	s.Indexes = op.indexStatuses()
 	s.Disk = op.diskStatus()
+	if s.Disk != nil {
+		s.Disk.Store = op.storeSize(ctx)
+	}
 	s.Crashes = op.recentCrashes()
 	s.Expiring = op.expiring()
 	s.UnsupportedCommands = op.unsupportedCommands()
@@ -286,4 +289,19 @@ func (op *Operator) diskStatus() *request.Disk {
 	disk := &request.Disk{Free: int64(s.Free), Total: int64(s.Total), Mark: int64(s.Low)}
 	disk.FullIn = forecastFull(float64(disk.Free-disk.Mark), s.Loss, op.timeSince(op.started))
 	return disk
+}
+
+// storeSizeTimeout bounds the wait for Pebble's mutex, because a node whose disk hangs must still report its status.
+const storeSizeTimeout = 100 * time.Millisecond
+
+// storeSize returns the size of the store's files. It returns 0 if the store has failed or hangs, which the status
+// reports elsewhere.
+func (op *Operator) storeSize(ctx context.Context) int64 {
+	ctx, cancel := context.WithTimeout(ctx, storeSizeTimeout)
+	defer cancel()
+	stats, err := op.opts.Store.Stats(ctx)
+	if err != nil {
+		return 0
+	}
+	return int64(stats.DiskBytes)
 }
