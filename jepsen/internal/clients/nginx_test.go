@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -137,7 +138,7 @@ func (n *nginx) startDriver(t *testing.T, language string, c config) driver {
 	return func(c command) result { return runInGo(t.Context(), pinned.Bucket(c.Bucket), c) }
 }
 
-// With a node killed, every read succeeds without a retry by its client, and the clients' writes succeed too.
+// With a node killed, every request succeeds, also from a program that does not retry.
 func TestNginx_FailsOver(t *testing.T) {
 	n := newNginx(t)
 	c := startEmptyCluster(t, cluster.Options{Secret: true})
@@ -163,15 +164,30 @@ func TestNginx_FailsOver(t *testing.T) {
 	})
 
 	plain := http.Transport{TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true}
-	target := n.start(t, urls, ca).URLs[0] + "/v1/buckets/carts/keys/" + url.PathEscape(key) + "?timeout=30s"
-	for i := range 2 * len(urls) {
-		r := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, target, nil))(t)
-		r.Header.Set("Authorization", "Bearer "+token)
+	send := func(method, target, body string) string {
+		r := must.Get(http.NewRequestWithContext(t.Context(), method, target+"?timeout=30s", strings.NewReader(body)))(t)
+		r.SetBasicAuth("web", token)
 		response, err := plain.RoundTrip(r)
 		must.Do(t, err)
-		must.Do(t, response.Body.Close())
-		if response.StatusCode != http.StatusOK {
-			t.Errorf("read %d returned %s", i, response.Status)
+		data, err := io.ReadAll(response.Body)
+		must.Do(t, errors.Join(err, response.Body.Close()))
+		if response.StatusCode >= http.StatusMultipleChoices {
+			t.Errorf("%s %s returned %s", method, target, response.Status)
+		}
+		return string(data)
+	}
+
+	// The values exceed nginx's buffer for request bodies, so a second attempt reads them from a temporary file.
+	path := "/v1/buckets/carts/keys/" + url.PathEscape(key)
+	value := strings.Repeat("0123456789", 10_000)
+	writes := n.start(t, urls, ca).URLs[0] + path
+	for i := range 2 * len(urls) {
+		send(http.MethodPut, fmt.Sprint(writes, i), value)
+	}
+	reads := n.start(t, urls, ca).URLs[0] + path
+	for i := range 2 * len(urls) {
+		if got := send(http.MethodGet, fmt.Sprint(reads, i), ""); got != value {
+			t.Errorf("read %d returned %d bytes that begin with %.20q", i, len(got), got)
 		}
 	}
 }
