@@ -45,7 +45,7 @@ func TestSettingsHelp_MatchesCluster(t *testing.T) {
 }
 
 // commandLine matches a henge invocation in a code block or inline code of the manual.
-var commandLine = regexp.MustCompile("(?m)(?:^ *|`|\\$\\()henge ([a-z][^`|#)\\n]*)")
+var commandLine = regexp.MustCompile("(?m)(?:^ *|`|\\$\\()henge ([a-z][^`|&#)\\n]*)")
 
 // Every invocation in the manual uses a command and flags that exist.
 func TestManual_CommandsExist(t *testing.T) {

@@ -38,7 +38,7 @@ func TestManual_CommandsRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	prelude := "set -eo pipefail\nexport PATH=" + dir + ":$PATH HENGE_URL=" + s.url + "\nK=" + s.url + "/v1/buckets/carts/keys\n" +
-		"curl() { command curl -sS --fail-with-body \"$@\"; }\nhenge put alice 'two apples' -b carts\n"
+		"curl() { command curl -sS --fail-with-body \"$@\"; }\nhenge put alice 'two apples' -b carts\nhenge put prod '{}' -b state\n"
 	for _, name := range []string{"documents", "changes", "buckets", "http", "import-export", "backup", "operations", "tokens"} {
 		var lines strings.Builder
 		for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readManualPage(t, name+".md"), -1) {

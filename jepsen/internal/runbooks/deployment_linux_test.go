@@ -124,7 +124,12 @@ func (d *deployment) configureProxy() {
 	}
 
 	config := upstreamServers.ReplaceAllString(manual(d.t, "nginx"), servers.String())
-	const frame = "daemon off;\nuser root;\npid /var/nginx.pid;\nerror_log stderr notice;\nevents {}\nhttp {\naccess_log off;\n%s\n}\n"
+	const frame = `daemon off; user root; pid /var/nginx.pid; error_log stderr notice; events {}
+http {
+log_format brief '$request_method $status $upstream_addr';
+access_log /var/log/nginx/access.log brief;
+%s
+}`
 	d.operator.writeFile("/etc/nginx/nginx.conf", fmt.Sprintf(frame, config))
 }
 

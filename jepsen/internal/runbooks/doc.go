@@ -5,6 +5,8 @@
 // supply what the manual leaves to the reader: they copy files, start and stop processes, confirm prompts, and replace
 // the example addresses and placeholders.
 //
+// TestTools_SurviveNodeFaults also needs tofu and rclone, which ".ci/run programs" installs.
+//
 // Commands are found by their page and by what they contain, so the prose around them can change freely. HENGE_MANUAL
 // selects another copy of the docs directory.
 package runbooks

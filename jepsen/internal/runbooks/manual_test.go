@@ -39,6 +39,10 @@ var snippets = map[string]struct{ page, pattern string }{
 	"back up":         {"backup-s3", `^henge backup s3://backups/shop`},
 	"verify backup":   {"backup", `^henge backup verify DIR$`},
 	"restore cluster": {"backup", `^henge restore DIR --tokens`},
+	"set up tools":    {"tools", `bucket create ci-files`},
+	"tofu backend":    {"tools", `backend "http"`},
+	"upload":          {"tools", `^curl .* -T report\.csv`},
+	"read at offset":  {"tools", `^rclone cat --offset 1000 --count 100 `},
 }
 
 var (
