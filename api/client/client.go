@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"net/http"
 	"sync"
@@ -26,6 +27,9 @@ type Client struct {
 	bulk            bool
 	rand            func() uint64
 	created         time.Time // origin of the monotonic times that Client.now returns
+
+	reload func(error) *x509.CertPool    // Options.Reload; may be nil
+	roots  atomic.Pointer[x509.CertPool] // nil for the system pool
 
 	cluster atomic.Pointer[[]string] // cluster ID as a header value; nil until known
 	clock   clockReading             // the latest from any node
@@ -57,16 +61,15 @@ func New(o Options) (*Client, error) {
 		return nil, fmt.Errorf("client options: %w", err)
 	}
 
-	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow}
+	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow, reload: o.Reload}
+	c.roots.Store(o.Roots)
 	if c.http == nil {
-		secure := newTLSConfig(o.Roots)
 		framed := 0 // limit on multiplexing (wire.Frame) connections per node; 0 disables them
 		if framesSupported && o.MaxConns > 1 {
 			framed = o.MaxConns / 2
 			c.pool = newConnPool(framed)
-			c.pool.tlsConfig = secure
 		}
-		c.http = newHTTPClient(o.MaxConns-framed, secure)
+		c.http = c.newHTTPClient(o.MaxConns - framed)
 		c.ownsHTTP = true
 	}
 

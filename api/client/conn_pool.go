@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -30,7 +29,6 @@ import (
 // connection. Requests fall back to net/http if a node does not support the protocol or no connection is available yet.
 type connPool struct {
 	dialer    func(ctx context.Context, network, addr string) (net.Conn, error)
-	tlsConfig *tls.Config         // for https endpoints
 	checkIdle func(net.Conn) bool // isIdleConnUsable, replaced in tests
 	maxConns  int                 // connection limit per node
 
@@ -132,7 +130,7 @@ func (p *connPool) dialLocked(c *Client, np *nodePool, shared bool) {
 	np.dialing = c.goTracked(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
 		defer cancel()
-		conn, err := p.connect(ctx, np.endpoint)
+		conn, err := p.connect(ctx, c, np.endpoint)
 
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -170,9 +168,9 @@ var errNoFrames = errors.New("node does not support frames")
 
 // connect dials an endpoint, with TLS if required, and upgrades the connection to Henge's multiplexing protocol
 // (wire.Frame).
-func (p *connPool) connect(ctx context.Context, ep endpoint) (conn net.Conn, err error) {
+func (p *connPool) connect(ctx context.Context, c *Client, ep endpoint) (conn net.Conn, err error) {
 	if ep.secure {
-		conn, err = dialTLS(ctx, p.dialer, ep.addr, p.tlsConfig)
+		conn, err = c.dialTLS(ctx, p.dialer, ep.addr)
 	} else {
 		conn, err = p.dialer(ctx, "tcp", ep.addr)
 	}

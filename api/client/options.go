@@ -47,6 +47,11 @@ type Options struct {
 	// TokenNow is called for the token of each attempt, which allows rotation. It must be safe for concurrent use. At
 	// most one of Token and TokenNow may be set.
 	TokenNow func() string
+	// Reload is called with the error when a node has rejected the token, or has presented a certificate that cannot be
+	// verified. It may change what TokenNow returns, and it returns the Roots for later connections, or nil to keep them.
+	// The request is then retried, once if its token was rejected. Reload must be safe for concurrent use. If HTTP is
+	// set, it is called only for tokens.
+	Reload func(rejection error) (roots *x509.CertPool)
 	// Attempts limits the attempts per call. The default and maximum is 16. Set it to 1 in tests that need a single
 	// node's response to a single request; writes then carry no deadline, and calls never wait for a send window.
 	Attempts int

@@ -51,6 +51,7 @@ type call struct {
 	history    attemptHistory
 	expiries   int
 	superseded int // attempts that have expired after a later one was sent
+	reloadedAt int // the number of attempts when the call reloaded its credentials; 0 if it has not
 }
 
 // attemptState records one attempt of a call.
@@ -363,6 +364,10 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 
+	if cl.reloadToken(a.index, p) {
+		return nil, false, nil
+	}
+
 	// A fallback's "not found" is the result of a read only if the client cannot reach the key's replicas either.
 	if !cl.op.write && cl.mayReachReplica(p, cl.replicas) && len(cl.attempts) < cl.attemptLimit() {
 		cl.recordUnreached(cl.replicas)
@@ -377,6 +382,20 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return a.reply, true, cl.finalError(nil)
 	}
 	return a.reply, true, a.err
+}
+
+// reloadToken calls Options.Reload at the call's first rejected token, and reports whether the attempt was sent before
+// that, so that a retry may succeed. It does not compare the tokens, because a concurrent call may have reloaded them.
+func (cl *call) reloadToken(attempt int, err error) (shouldRetry bool) {
+	if cl.c.reload == nil || !errors.Is(err, request.ErrUnauthenticated) {
+		return false
+	}
+
+	if cl.reloadedAt == 0 {
+		cl.c.reloadCredentials(err)
+		cl.reloadedAt = len(cl.attempts)
+	}
+	return attempt < cl.reloadedAt
 }
 
 // handleNoResponse records an attempt that got no response. A write that was sent may have been stored. The node is not

@@ -38,6 +38,13 @@ func (c *Client) addAuthHeader(add func(name, value string)) {
 	}
 }
 
+// reloadCredentials calls Options.Reload, which must be set.
+func (c *Client) reloadCredentials(rejection error) {
+	if roots := c.reload(rejection); roots != nil {
+		c.roots.Store(roots)
+	}
+}
+
 // Tokens lists the tokens that this client is allowed to manage.
 func (c *Client) Tokens(ctx context.Context) ([]Token, error) {
 	listing, err := getJSON[wire.Tokens](ctx, c, newAdminOp("tokens", http.MethodGet, wire.AllTokens))

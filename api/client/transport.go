@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
+	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -25,14 +25,14 @@ func newDialer() *net.Dialer { return &net.Dialer{Timeout: dialTimeout, KeepAliv
 
 // newHTTPClient returns the default HTTP client. Its idle pool is as large as its connection limit, because net/http's
 // default of two idle connections per host would close most of them after every burst.
-func newHTTPClient(maxConns int, secure *tls.Config) *http.Client {
+func (c *Client) newHTTPClient(maxConns int) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
 			DialContext: newDialer().DialContext,
 			DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 				ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 				defer cancel()
-				return dialTLS(ctx, newDialer().DialContext, addr, secure)
+				return c.dialTLS(ctx, newDialer().DialContext, addr)
 			},
 			MaxConnsPerHost:       maxConns,
 			MaxIdleConnsPerHost:   maxConns,
@@ -45,18 +45,15 @@ func newHTTPClient(maxConns int, secure *tls.Config) *http.Client {
 	}
 }
 
-func newTLSConfig(roots *x509.CertPool) *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, NextProtos: []string{"http/1.1"}, DynamicRecordSizingDisabled: true}
-}
-
 // dialTLS connects and completes the TLS handshake. Handshake failures are reported as dial errors, because no request
 // has been sent yet.
-func dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string, config *tls.Config) (net.Conn, error) {
+func (c *Client) dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string) (net.Conn, error) {
 	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	config = config.Clone()
+
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: c.roots.Load(), NextProtos: []string{"http/1.1"}, DynamicRecordSizingDisabled: true}
 	config.ServerName, _, err = net.SplitHostPort(addr)
 	if err == nil {
 		t := tls.Client(conn, config)
@@ -65,6 +62,10 @@ func dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr s
 		}
 	}
 	_ = conn.Close() // ignore a close error, because the handshake error is more informative
+
+	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted && c.reload != nil {
+		c.reloadCredentials(err) // for the next attempt, which follows as after any failure to connect
+	}
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: conn.RemoteAddr(), Err: err}
 }
 
