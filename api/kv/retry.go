@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
@@ -91,9 +92,21 @@ func jitter(limit time.Duration, salt string) time.Duration {
 	return time.Duration(rand.New(source).Int64N(int64(limit)))
 }
 
+// callError matches a client.Error, so that programs with an embedded node need not link that package.
+type callError interface {
+	error
+	WriteOutcome() request.Outcome
+	Unwrap() []error
+}
+
 // isTransient is like request.Retryable, but includes a client's failure to reach any node, and excludes a node or
 // client that this program has closed.
 func isTransient(err error) bool {
+	// A closed client gives ErrClosed itself as the cause. That of a remote node is wrapped in the node's response.
+	if call, ok := errors.AsType[callError](err); ok && slices.Contains(call.Unwrap(), request.ErrClosed) {
+		return false
+	}
+
 	hasOutcome := request.ExplicitOutcome(err) != ""
 	if _, isResponse := request.FaultOf(err); !isResponse {
 		return hasOutcome

@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -28,6 +29,7 @@ func TestRetry_Outcomes(t *testing.T) {
 		"transient":                {[]error{unreachable, henge.ErrTimeout, henge.ErrOverload, nil}, nil, henge.Done},
 		"rejected":                 {[]error{henge.ErrOverload, henge.ErrPrecondition}, henge.ErrPrecondition, henge.None},
 		"closed":                   {[]error{henge.ErrClosed}, henge.ErrClosed, henge.None},
+		"a node shuts down":        {[]error{&client.Error{Outcome: henge.None, Tries: []client.Try{{Err: problem.Bare(503, "closed")}}}, nil}, nil, henge.Done},
 		"the caller's own error":   {[]error{io.EOF}, io.EOF, henge.Unknown},
 		"unknown, then rejected":   {[]error{henge.ErrTimeout, henge.ErrNoBucket}, henge.ErrNoBucket, henge.Unknown},
 		"unknown, then a mismatch": {[]error{henge.ErrTimeout, henge.ErrPrecondition}, henge.ErrWriteConflict, henge.Unknown},
@@ -129,4 +131,18 @@ func TestJSON_NoReplica(t *testing.T) {
 	}
 	_, err := counts.Update(t.Context(), "k", func(int) (int, error) { return 0, henge.ErrDelete })
 	wantError(t, err, henge.ErrNoReplica)
+}
+
+// A write through a client that the program has closed fails at once.
+func TestPut_ClosedClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := must.Get(client.New(client.Options{URLs: []string{"http://127.0.0.1:7420"}}))(t)
+		must.Do(t, c.Close())
+
+		began := time.Now()
+		_, err := kv.Put(t.Context(), c.Bucket("b"), "k", nil, henge.WriteOptions{})
+		if !errors.Is(err, henge.ErrClosed) || time.Since(began) > 0 {
+			t.Errorf("got %v after %v, want ErrClosed at once", err, time.Since(began))
+		}
+	})
 }
