@@ -157,6 +157,12 @@ func (e *QuorumError) Error() string {
 func (e *QuorumError) Reason(verb string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d needed replicas %s", e.Got, e.Need, verb)
+
+	// The count does not explain the failure if the last responses arrived after the deadline, for example.
+	if e.Need > 0 && e.Got >= e.Need && len(e.Causes) > 0 {
+		fmt.Fprintf(&b, ", but the request had already failed (%v)", e.Causes[0])
+	}
+
 	sep := ": "
 	for _, r := range e.Replicas {
 		if reason := r.failureReason(); reason != "" {

@@ -101,6 +101,15 @@ func TestQuorumError_MessageAndCauses(t *testing.T) {
 	}
 }
 
+// If the last acknowledgement arrives after the deadline, as when the process was paused, the message names the deadline.
+func TestQuorumError_LateQuorum(t *testing.T) {
+	err := &QuorumError{Op: "put", Bucket: "b", Key: "k", Outcome: None, Need: 2, Got: 2, Causes: []error{ErrTimeout}}
+	want := `put "k" in bucket "b": not stored: 2 of 2 needed replicas acknowledged, but the request had already failed (` + ErrTimeout.Error() + ")"
+	if got := err.Error(); got != want {
+		t.Errorf("%s\nwant %s", got, want)
+	}
+}
+
 func TestCount_ParseAndResolve(t *testing.T) {
 	for text, tc := range map[string]struct {
 		count    Count
