@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"github.com/hengedb/henge/cmd/henge/internal/output"
 )
 
 // Progress is redrawn often on a terminal, and printed rarely elsewhere because the lines accumulate in a log.
@@ -73,7 +75,7 @@ func (p *progressDisplay) printAbove(line string) {
 		p.a.notef("%s", line)
 		return
 	}
-	p.draw(line + "\n")
+	p.draw(output.Escape(line) + "\n")
 }
 
 // suspend erases the progress lines while write prints to stdout, because the next redraw would erase that output instead.
@@ -149,7 +151,7 @@ func (p *progressDisplay) draw(above string) {
 	}
 	b.WriteString(above + disableWrap)
 	for _, s := range lines {
-		fmt.Fprintf(&b, "%-*s %s%s\n", nameWidth, s.name, formatBar(s.done, s.total, barWidth), s.text)
+		fmt.Fprintf(&b, "%-*s %s%s\n", nameWidth, output.Escape(s.name), formatBar(s.done, s.total, barWidth), output.Escape(s.text))
 	}
 	b.WriteString(enableWrap)
 	p.drawn = len(lines)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -21,7 +22,7 @@ func DescribeBucket(b ring.Bucket) string {
 	if b.Owner == "" {
 		return fmt.Sprintf("bucket %q", b.Name)
 	}
-	return fmt.Sprintf("bucket %q (owner %s)", b.Name, b.Owner)
+	return fmt.Sprintf("bucket %q (owner %s)", b.Name, humanize.EscapeUnprintable(b.Owner))
 }
 
 // DescribePolicy returns the words that follow a bucket's name in an error about its conflict policy. A linearizable

@@ -28,7 +28,7 @@ type Failure struct {
 // WriteError writes err to w in the given format. The JSON form of a quorum error includes each replica's result.
 func WriteError(w io.Writer, format Format, err error) error {
 	if format != JSON {
-		_, werr := fmt.Fprintf(w, "henge: %v\n", err)
+		_, werr := fmt.Fprintf(w, "henge: %s\n", Escape(err.Error()))
 		return werr
 	}
 	code := exit.Of(err)
@@ -57,6 +57,10 @@ func WithMessage(text string, err error) error { return &rewordedError{text, err
 // missing replicas and a remedy. The result wraps err, from which the caller has extracted the QuorumError.
 func ExplainQuorum(verb string, quorum *request.QuorumError, err error) error {
 	text := outcomeHeadline(verb, request.OutcomeOf(err)) + ": "
+	if quorum.Need > 0 && quorum.Got >= quorum.Need { // no replica is to blame
+		return WithMessage(text+quorum.Reason("responded")+". Retry.", err)
+	}
+
 	if quorum.Need > 0 {
 		do := "confirm"
 		if verb == "get" {

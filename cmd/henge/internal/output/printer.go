@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/humanize"
 )
 
 // Format is an output format. It implements pflag.Value.
@@ -59,10 +60,22 @@ func (p Printer) Result(v any, human func(w io.Writer) error) error {
 	return human(p.Out)
 }
 
-// Lines writes each line followed by a newline.
+// linePart matches a color of paint, another escape character, or the text between them.
+var linePart = regexp.MustCompile(`\x1b\[(?:0|3[1-3])m|\x1b|[^\x1b]+`)
+
+// Lines writes each line followed by a newline. It escapes unprintable characters other than the colors of paint, because
+// the names of nodes and zones, for example, are free text.
 func Lines(w io.Writer, lines []string) error {
+	_, hasColors := w.(colorWriter)
+	escape := func(part string) string {
+		if hasColors && strings.HasPrefix(part, "\x1b[") {
+			return part
+		}
+		return Escape(part)
+	}
+
 	for _, line := range lines {
-		if _, err := fmt.Fprintln(w, line); err != nil {
+		if _, err := fmt.Fprintln(w, linePart.ReplaceAllStringFunc(line, escape)); err != nil {
 			return err
 		}
 	}
@@ -72,12 +85,13 @@ func Lines(w io.Writer, lines []string) error {
 // Table writes rows as aligned columns.
 func Table(w io.Writer, rows [][]string) error { return Lines(w, Align(rows)) }
 
-// Align formats rows as lines with aligned columns and no trailing spaces.
+// Align formats rows as lines with aligned columns and no trailing spaces. It escapes unprintable characters,
+// including the tabs and line breaks with which a cell could forge a column or a row.
 func Align(rows [][]string) []string {
 	var b strings.Builder // writes to a Builder cannot fail
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		_, _ = fmt.Fprintln(t, strings.Join(row, "\t"))
+		_, _ = fmt.Fprintln(t, escapeAndJoin(row, "\t"))
 	}
 	_ = t.Flush()
 	var lines []string
@@ -96,6 +110,18 @@ func Key(key string) string {
 		return key
 	}
 	return strconv.Quote(key)
+}
+
+// Escape escapes the unprintable characters of a message, other than its line breaks. The message may quote text that a
+// client has chosen, such as a lock's holder.
+func Escape(message string) string { return escapeAndJoin(strings.Split(message, "\n"), "\n") }
+
+func escapeAndJoin(parts []string, separator string) string {
+	escaped := make([]string, len(parts))
+	for i, part := range parts {
+		escaped[i] = humanize.EscapeUnprintable(part)
+	}
+	return strings.Join(escaped, separator)
 }
 
 func orDash(s string) string { return cmp.Or(s, "-") }
