@@ -62,7 +62,7 @@ func (j *Authorizer) Administrable(s ring.Settings) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: this change would lock out all administrators; first create a token with the right admin that does not expire, or set anonymous to all", request.ErrBadValue)
+	return fmt.Errorf("%w: this change would lock out all administrators; first create a token with the right admin that does not expire", request.ErrBadValue)
 }
 
 // Caller returns the sender of a request with the given Authorization header. If anonymous requests have all rights, it

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
@@ -43,6 +44,7 @@ type RestoreOptions struct {
 	// CatchUpFrom is like CatchUp, but names the restore point that the target holds.
 	CatchUpFrom Selector
 
+	Location     string // where the target cluster is, such as "at URL", for messages; may be empty
 	CommandFlags string // connection flags for the commands that messages suggest
 	Notify       func(string)
 	Report       func(RestoreResult) error
@@ -140,6 +142,7 @@ func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) erro
 	}
 
 	plans := r.planBuckets(ctx)
+	r.warnOfOtherCluster(ctx, plans)
 	if err := r.checkPolicies(ctx, plans); err != nil {
 		return err
 	}
@@ -174,6 +177,20 @@ func (r *restoreRun) recordFailure(bucket string, err error) (failed bool) {
 		r.failures = append(r.failures, fmt.Errorf("bucket %s: %w", humanize.EscapeUnprintable(bucket), err))
 	}
 	return err != nil
+}
+
+// warnOfOtherCluster warns if keys of another cluster are about to be written to buckets that are in use. It is no error,
+// because a move to a new cluster does the same if it is repeated.
+func (r *restoreRun) warnOfOtherCluster(ctx context.Context, plans []*bucketRestore) {
+	target := r.view.status().Cluster
+	for _, p := range plans {
+		source := p.chain[0].Cluster
+		continuesMove := p.catchUp != nil && p.record != nil
+		if source != target && !continuesMove && !r.isEmpty(ctx, p.As) {
+			r.Notify(fmt.Sprintf("warning: the backup of bucket %s is from another cluster (%s), and bucket %s of the target cluster (%s) may already have keys of its own",
+				p.Bucket, source, p.As, strings.TrimSpace(target+" "+r.Location)))
+		}
+	}
 }
 
 // planBuckets selects the full and incremental backup files to restore for each bucket, and verifies their checksums.

@@ -231,6 +231,7 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 		return nil
 	}
 	command := humanize.ShellCommand(append([]string{"henge", "bucket", "set", p.As}, flags...)...) + r.CommandFlags
+	command = humanize.EscapeUnprintable(command) // the owner is free text
 
 	// Default settings were chosen on purpose if this is the very bucket that was backed up.
 	if hasDefaultSettings(live) && !r.isOriginal(p, live) && r.Prefix == "" {
@@ -301,6 +302,12 @@ func (r *restoreRun) compareClusterSettings(ctx context.Context) error {
 		backedUp.HoldLevel = live.HoldLevel // do not suggest pinning the cluster to an older wire and disk format than it already uses
 	}
 	backedUp.LimitFallbacks = backedUp.LimitFallbacks || live.LimitFallbacks // backups of older releases lack the setting
+
+	// Users paste the command, so it must never open the cluster.
+	if wider := DescribeWiderAccess(live, backedUp); wider != "" {
+		r.Notify("warning: the backed-up cluster was more open than this one, which keeps its own settings for access; there, " + wider)
+	}
+	backedUp = limitAccess(live, backedUp)
 
 	var args []string
 	for _, d := range diffFields(live, backedUp) {
