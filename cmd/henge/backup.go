@@ -70,7 +70,13 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	return cmd
 }
 
+// guessedSubcommands are words that a user more likely means as a subcommand than as the name of a new directory.
+var guessedSubcommands = []string{"help", "status", "show", "info", "create", "delete", "prune"}
+
 func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
+	if slices.Contains(guessedSubcommands, dir) && isMissing(dir) {
+		return usageErrorf("henge backup has no command %q (see henge backup --help); to back up into a new directory of that name, write ./%[1]s", dir)
+	}
 	if f.every < 0 || f.options.Keep < 0 {
 		return usageErrorf("backup: --every and --keep need a positive duration, such as 15m")
 	}
@@ -98,27 +104,17 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		hasSucceeded = hasSucceeded || err == nil
 
 		// Credentials that have worked may have expired, and their file may be about to be renewed.
-		isTokenFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.file != ""
-		mayBeRenewed := hasSucceeded && (isTokenFileRejected || errors.Is(err, backup.ErrRejected))
+		isFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.isTokenRenewable()
+		mayBeRenewed := hasSucceeded && (isFileRejected || errors.Is(err, backup.ErrRejected))
 		isPermanent := exit.Of(err) == exit.Usage && !mayBeRenewed || exit.Of(err) == exit.Data
 		if f.every == 0 || isPermanent || ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
-			a.notef("%v; retrying in %v", err, max(0, f.every-time.Since(start)).Round(time.Second))
+			a.notef("%v; retrying in %v", f.explainRejection(err), max(0, f.every-time.Since(start)).Round(time.Second))
 		}
 		if clock.Sleep(ctx, clock.System{}, f.every-time.Since(start)) != nil {
 			return err // interrupted between scheduled backups: exit with the result of the last one
-		}
-
-		if isTokenFileRejected {
-			renewed, err := f.connectCluster()
-			if err != nil {
-				a.warn(err.Error())
-				continue
-			}
-			_ = cluster.Close() // no requests are in flight
-			cluster = renewed
 		}
 	}
 }

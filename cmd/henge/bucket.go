@@ -15,6 +15,7 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -245,7 +246,7 @@ empties it and keeps its settings.`,
 		if err != nil {
 			return asReadError(wrapError("bucket drop", args[0], err))
 		}
-		question := fmt.Sprintf("delete bucket %s (owner: %s) and all its keys? [y/N] ", b.Name, cmp.Or(b.Owner, "none"))
+		question := fmt.Sprintf("delete bucket %s (owner: %s) and all its keys? [y/N] ", b.Name, humanize.EscapeUnprintable(cmp.Or(b.Owner, "none")))
 		if err := a.confirm(yes, "bucket drop", question, "yes", "y"); err != nil {
 			return err
 		}

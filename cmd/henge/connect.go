@@ -1,10 +1,7 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,11 +11,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/api/client/admin"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
-	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -38,6 +34,8 @@ type clusterFlags struct {
 	noThrottle bool
 	singleNode bool           // the command applies to one node, so exactly one URL is allowed
 	cmd        *cobra.Command // owns the flags; nil if they were not registered
+
+	credentials *credentials // shared by all clients of the command; nil until the first is created
 }
 
 func (t *clusterFlags) addFlags(cmd *cobra.Command) {
@@ -184,35 +182,6 @@ func (t *tlsFlags) addFlags(flags *pflag.FlagSet) {
 
 func (t *tlsFlags) isSet() bool { return t.ca != "" || t.secretFile != "" }
 
-// applyTo sets the trusted roots in opts and, with a secret file, the administrator's credentials.
-func (t *tlsFlags) applyTo(opts *client.Options) error {
-	if !t.isSet() {
-		return nil
-	}
-	opts.Roots = x509.NewCertPool()
-	if t.ca != "" {
-		raw, err := humanize.ReadFile(t.ca)
-		if err != nil {
-			return fmt.Errorf("--ca: %w", err)
-		}
-		if !opts.Roots.AppendCertsFromPEM(raw) {
-			return fmt.Errorf("--ca %s: no PEM certificate found", t.ca)
-		}
-	}
-
-	if t.secretFile == "" {
-		return nil
-	}
-	text, err := humanize.ReadFile(t.secretFile)
-	if err != nil {
-		return fmt.Errorf("--secret-file: %w", err)
-	}
-	if err := admin.Apply(text, opts); err != nil {
-		return fmt.Errorf("--secret-file %s: %w", t.secretFile, err)
-	}
-	return nil
-}
-
 // seedURLs returns the URLs to connect to. Without --url, a TLS flag switches the default URL to https.
 func (t *clusterFlags) seedURLs() []string {
 	if t.tls.isSet() && t.cmd != nil && !t.isSet("url") {
@@ -225,15 +194,17 @@ func (t *clusterFlags) seedURLs() []string {
 	return urls
 }
 
-// applyCredentials applies the token and TLS flags to opts.
-func (t *clusterFlags) applyCredentials(opts *client.Options) error {
-	token, err := t.readToken()
-	err = errors.Join(err, t.tls.applyTo(opts))
-	if token != "" { // a token overrides the cluster secret's admin rights, since it may be meant to restrict them
-		opts.Token = token
-		opts.TokenNow = nil
+// describeURLs returns the seed URLs, with their source if that is not the command line.
+func (t *clusterFlags) describeURLs() string {
+	return t.withSource("url", strings.Join(t.seedURLs(), ","))
+}
+
+// withSource appends to text the variable or the entry of the configuration file that has set a flag, if any.
+func (t *clusterFlags) withSource(flag, text string) string {
+	if source := config.Source(t.cmd.Flag(flag)); source != "" {
+		return text + " (" + source + ")"
 	}
-	return exit.With(exit.Usage, err)
+	return text
 }
 
 // newClient returns a client for opts, with the token and TLS flags applied. It does no network I/O.
@@ -264,27 +235,4 @@ func (c *tokenFlags) addFlags(cmd *cobra.Command) {
 	if err := cmd.Flags().MarkHidden("token"); err != nil {
 		panic("hide: " + err.Error()) // unknown flag: a programming error that any test catches
 	}
-}
-
-// readToken returns the token, or "" if none is configured.
-func (c *tokenFlags) readToken() (string, error) {
-	if c.file == "" {
-		return strings.TrimSpace(c.text), nil
-	}
-	raw, err := humanize.ReadFile(c.file)
-	if err != nil {
-		return "", fmt.Errorf("token file: %w", err)
-	}
-
-	switch words := bytes.Fields(raw); {
-	case len(words) == 0:
-		err = errors.New("the file is empty")
-	case len(words) > 1:
-		err = fmt.Errorf("the file has %d words", len(words))
-	case bytes.ContainsFunc(words[0], func(r rune) bool { return r <= ' ' || r > '~' }):
-		err = errors.New("the file has invalid characters")
-	default:
-		return string(words[0]), nil
-	}
-	return "", fmt.Errorf("token file %s: %w: want one token and nothing else", c.file, err)
 }

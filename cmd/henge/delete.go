@@ -11,11 +11,15 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
+
+// rangeFlags are the flags that select a range of keys.
+var rangeFlags = []string{"prefix", "from", "before"}
 
 type deleteFlags struct {
 	bucketTarget
@@ -43,7 +47,7 @@ the command refuses a bound that lacks the partition key of the prefix.`,
 		Aliases: []string{"rm"},
 		Args: func(cmd *cobra.Command, args []string) error {
 			// An empty bound counts too, so that checkEmptyFlags can name it.
-			hasBound := slices.ContainsFunc([]string{"prefix", "from", "before"}, cmd.Flags().Changed)
+			hasBound := slices.ContainsFunc(rangeFlags, cmd.Flags().Changed)
 			if hasRange(f.keys) || hasBound && len(args) == 0 {
 				return exactArgs("either a key or a range")(cmd, append(args, "range"))
 			}
@@ -64,6 +68,23 @@ the command refuses a bound that lacks the partition key of the prefix.`,
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "delete a range without confirmation")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be deleted, but change nothing")
 	return cmd
+}
+
+// checkDeleteKey rejects "henge delete KEY" if the environment or the configuration file has added a range, whose keys
+// would be deleted instead. The check of the arguments cannot do that, because it runs before they are applied. That order
+// in turn keeps them from turning a bare "henge delete" into the delete of a range.
+func checkDeleteKey(cmd *cobra.Command, args []string) error {
+	if cmd.CommandPath() != "henge delete" || len(args) == 0 {
+		return nil
+	}
+
+	for _, name := range rangeFlags {
+		if bound := cmd.Flag(name); bound.Changed {
+			return usageErrorf("delete %s: nothing was deleted, because --%s (%s) selects a range of keys as well; unset it to delete one key",
+				output.Key(args[0]), name, config.Source(bound))
+		}
+	}
+	return nil
 }
 
 func (a *app) runDelete(cmd *cobra.Command, f *deleteFlags, key string) error {

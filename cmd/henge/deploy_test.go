@@ -68,7 +68,7 @@ func TestDeploy_ExampleConfigs(t *testing.T) {
 		if err := flags.Parse(args); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := config.Apply(flags, environ[name]); err != nil {
+		if err := config.Apply(flags, environ[name], func(warning string) { t.Errorf("%s: %s", name, warning) }); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		f.listenOnAllInterfaces(flags)

@@ -31,12 +31,15 @@ func (a *app) checkEmptyFlags(cmd *cobra.Command) error {
 }
 
 // warn writes a warning to stderr, as one line of JSON if that is the output format.
-func (a *app) warn(text string) {
+func (a *app) warn(text string) { a.printNotice("warning", text) }
+
+// printNotice is like warn, for any kind of notice.
+func (a *app) printNotice(kind, text string) {
 	if a.format == output.JSON {
-		_ = records.Encode(a.std.err, map[string]string{"warning": text}) // there is nowhere else to report an error
+		_ = records.Encode(a.std.err, map[string]string{kind: text}) // there is nowhere else to report an error
 		return
 	}
-	a.notef("warning: %s", text)
+	a.notef("%s: %s", kind, text)
 }
 
 func isEmptyFlag(f *pflag.Flag) bool {

@@ -51,9 +51,6 @@ func explainConnError(err error) error {
 		return exit.With(exit.Usage, fmt.Errorf("%w; specify the cluster secret with --secret-file, or the CA to trust with --ca; "+
 			"if you did, the node probably has a different secret, or a --tls-cert whose CA must be given with --ca", err))
 	}
-	if errors.Is(err, request.ErrUnauthenticated) {
-		return fmt.Errorf("%w; set HENGE_TOKEN_FILE or --token-file (if the token is lost, see henge token --help)", err)
-	}
 
 	call, ok := errors.AsType[*client.Error](err)
 	if !ok || exit.Of(err) != exit.Unavailable {

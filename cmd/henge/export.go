@@ -131,7 +131,10 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 			return nil, err
 		}
 		l, err := f.scanKeys(cmd, bucket, true, flat.add)
-		err = errors.Join(err, flat.finish(to))
+		if writeErr := flat.finish(to); writeErr != nil {
+			return flat, errors.Join(err, writeErr) // the output lacks keys, so there is no count or cursor to report
+		}
+
 		l.Keys -= flat.skipped
 		if len(flat.omitted) > 0 {
 			a.warn(fmt.Sprintf("an import of this output would change the records, because --format %s omits %s; to edit them and import them again, use --format export",
@@ -181,6 +184,8 @@ type flatWriter struct {
 	spool   *os.File // temporary file that holds the scanned keys until they are converted to CSV or NDJSON; nil for other formats
 	skipped int
 	omitted records.Omissions
+
+	isSpoolUnlinked bool
 }
 
 func (a *app) newFlatWriter(format records.Format, to io.Writer) (*flatWriter, error) {
@@ -193,6 +198,10 @@ func (a *app) newFlatWriter(format records.Format, to io.Writer) (*flatWriter, e
 		return nil, fmt.Errorf("cannot create a temporary file for the export: %w", err)
 	}
 	o.spool = spool
+
+	// Unlink the file now, because a signal such as SIGPIPE can end the process before finish. Windows does not allow that
+	// while the file is open.
+	o.isSpoolUnlinked = os.Remove(spool.Name()) == nil
 	o.to = bufio.NewWriterSize(spool, 1<<20)
 	return o, nil
 }
@@ -242,7 +251,12 @@ func (o *flatWriter) finish(to io.Writer) error {
 	if err == nil {
 		err = records.Convert(to, o.spool, o.format, o.omitted)
 	}
-	return errors.Join(err, o.spool.Close(), os.Remove(o.spool.Name()))
+
+	err = errors.Join(err, o.spool.Close())
+	if o.isSpoolUnlinked {
+		return err
+	}
+	return errors.Join(err, os.Remove(o.spool.Name()))
 }
 
 // exitError returns an error if any key was left out of the export. It accepts a nil receiver.

@@ -28,7 +28,7 @@ func (a *app) keysCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keys",
 		Short: "List the keys of a bucket",
-		Long: fmt.Sprintf(`Lists the keys of a bucket, one per line, normally in byte order; --sorted guarantees that.
+		Long: fmt.Sprintf(`Lists the keys of a bucket, one per line, in any order unless --sorted is set or implied.
 Keys that could break a line or a terminal are quoted; --null prints every key unchanged.
 If some keys are unavailable, the exit code is %d. With --output json, each line is
 {"key":...}, and a final {"end":{...}} reports whether the listing is complete.`, exit.Incomplete),

@@ -48,12 +48,12 @@ func (a *app) checkCanPrompt(yes bool, command string) error {
 }
 
 // confirm asks the user a question, and returns an error unless the reply is one of the given words, ignoring case.
-// With --yes it does not ask.
+// It first names the cluster, which the command line may not show. With --yes it does not ask.
 func (a *app) confirm(yes bool, command, question string, words ...string) error {
 	if err := a.checkCanPrompt(yes, command); yes || err != nil {
 		return err
 	}
-	if _, err := fmt.Fprint(a.std.err, question); err != nil {
+	if _, err := fmt.Fprint(a.std.err, output.Escape("cluster: "+a.cluster.describeURLs()+"\n"+question)); err != nil {
 		return err
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -32,7 +33,7 @@ interrupted restore can be run again.
 
 All files are verified first, and a bucket with a damaged file is skipped. If a bucket exists with
 another conflict policy, nothing is restored. Cluster settings are not changed: restore prints the
-command that applies them.
+command that applies them, except for those that would widen access.
 
 --catch-up applies only the changes since the last complete restore or catch-up, which each target
 bucket records. It deletes and overwrites keys, so applications must not write to the target yet.
@@ -93,6 +94,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 	}
 	defer cluster.Close() //nolint:errcheck // no requests are in flight
 
+	o.Location = "at " + strings.Join(f.seedURLs(), ",")
 	o.CommandFlags = f.connectionArgs(a.environ)
 	o.Notify = func(message string) { a.notef("%s", message) }
 	o.Report = func(r backup.RestoreResult) error { return a.printResult(r, describeRestore(r, o)) }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,15 +27,20 @@ type app struct {
 	format  output.Format
 	parsed  bool // the command line was valid, so later errors are not usage errors by default
 
+	cluster *clusterFlags // the cluster to which the command has connected; nil until then
+
 	stderrTimeout time.Duration // bounds writing the final error to stderr; 0 means no limit
 }
+
+// appKey is the key under which a command's context has its app.
+type appKey struct{}
 
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, args []string, std stdio, environ []string) exit.Code {
 	a := &app{std: std, in: &cancelableReader{ctx: ctx, in: std.in}, environ: environ, format: output.Human}
 	root := a.rootCommand()
 	root.SetArgs(args)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(context.WithValue(ctx, appKey{}, a))
 	if err == nil {
 		return exit.OK
 	}
@@ -48,7 +54,7 @@ func run(ctx context.Context, args []string, std stdio, environ []string) exit.C
 		err = exit.With(exit.Usage, fmt.Errorf("%w (see %s --help)", err, cmd.CommandPath()))
 	}
 
-	err = explainNoMajority(explainConnError(err))
+	err = explainNoMajority(explainConnError(a.cluster.explainRejection(err)))
 	werr := writeWithTimeout(a.stderrTimeout, func() error { return output.WriteError(std.err, a.format, err) })
 	if werr != nil && a.stderrTimeout == 0 {
 		return exit.Failure
@@ -65,7 +71,7 @@ func (a *app) detectFormat(args []string) {
 	flags.Usage = func() {}
 	a.addGlobalFlags(flags)
 	if flags.Parse(args) == nil {
-		_ = config.Apply(flags, a.environ)
+		_ = config.Apply(flags, a.environ, func(string) {})
 	}
 }
 
@@ -83,7 +89,8 @@ try it, run "henge dev", which starts a local cluster.
 
 Every flag can also be set with an environment variable (HENGE_LOG_LEVEL for --log-level) or
 in the YAML file named by --config (log-level: debug). The command line takes precedence
-over the environment, and the environment over the file.`,
+over the environment, and the environment over the file. A command that deletes, saves or
+restores data prints a note if the environment or the file changes which data that is.`,
 		SilenceErrors: true, SilenceUsage: true,
 		Args: unknownSubcommand, PersistentPreRunE: a.loadConfig,
 	}
@@ -163,15 +170,20 @@ func addGroup(root *cobra.Command, title, id string, commands ...*cobra.Command)
 
 // loadConfig fills unset flags from the environment and the config file. It runs before every command, once the command
 // line has been parsed. The root command is exempt, so that a bad setting cannot hide the help or the version.
-func (a *app) loadConfig(cmd *cobra.Command, _ []string) error {
+func (a *app) loadConfig(cmd *cobra.Command, args []string) error {
 	if !cmd.HasParent() {
 		return nil
 	}
-	if err := errors.Join(config.Apply(cmd.Flags(), a.environ), cmd.ValidateFlagGroups()); err != nil {
+	if err := errors.Join(config.Apply(cmd.Flags(), a.environ, a.warn), cmd.ValidateFlagGroups()); err != nil {
 		return err
 	}
 	a.parsed = true
-	return a.checkEmptyFlags(cmd)
+
+	if err := cmp.Or(a.checkEmptyFlags(cmd), checkDeleteKey(cmd, args)); err != nil {
+		return err
+	}
+	a.noteConfiguredFlags(cmd)
+	return nil
 }
 
 func (a *app) printer() output.Printer {
@@ -181,14 +193,15 @@ func (a *app) printer() output.Printer {
 // printResult prints value as JSON, or line in text mode.
 func (a *app) printResult(value any, line string) error {
 	return a.printer().Result(value, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, line)
+		_, err := fmt.Fprintln(w, output.Escape(line))
 		return err
 	})
 }
 
-// notef writes one line to stderr. Errors are ignored because there is nowhere else to report them.
+// notef writes one line to stderr, with unprintable characters escaped. Errors are ignored because there is nowhere
+// else to report them.
 func (a *app) notef(format string, args ...any) {
-	fmt.Fprintf(a.std.err, format+"\n", args...) //nolint:errcheck // see above
+	fmt.Fprintln(a.std.err, output.Escape(fmt.Sprintf(format, args...))) //nolint:errcheck // see above
 }
 
 func isTerminal(w io.Writer) bool {

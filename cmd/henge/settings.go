@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/cmd/henge/internal/backup"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication"
@@ -68,9 +69,23 @@ func (a *app) settingsSet() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
+		// Read the old settings only if they are needed, to tell whether the change opens the cluster.
+		var before client.Settings
+		changesAccess := change.PlainPeers != nil || change.Anonymous != nil
+		if changesAccess {
+			before, err = c.Settings(ctx)
+			if err != nil {
+				return asReadError(fmt.Errorf("settings: %w", err))
+			}
+		}
+
 		s, err := c.SetSettings(ctx, change)
 		if err != nil {
 			return fmt.Errorf("settings: %w", err)
+		}
+		if wider := backup.DescribeWiderAccess(before, s); changesAccess && wider != "" {
+			a.warn("the cluster is now more open: " + wider)
 		}
 		a.warnOfRiskyRemoval(effectiveSettings(s))
 		return a.printSettings(s)
@@ -123,9 +138,7 @@ func effectiveSettings(s client.Settings) client.Settings {
 			*count = request.Quorum.String()
 		}
 	}
-	if s.Anonymous == request.Default.String() {
-		s.Anonymous = (&ring.Settings{Secured: !s.PlainPeers}).AnonymousRights()
-	}
+	s.Anonymous = backup.AnonymousRights(s)
 	s.TimeoutMillis = cmp.Or(s.TimeoutMillis, request.DefaultTimeout.Milliseconds())
 	s.MaxValueBytes = cmp.Or(s.MaxValueBytes, request.MaxValue)
 	s.TransferMiBps = cmp.Or(s.TransferMiBps, ring.DefaultTransferMiBps)

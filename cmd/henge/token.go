@@ -49,7 +49,7 @@ func (a *app) tokenCreate() *cobra.Command {
 		Long: `Creates a token and prints it. The token is shown only once, so save it in a file that only
 its users can read. Creating a token requires a majority of the voters. The new token cannot
 outlive the token that creates it.`,
-		Example: `  henge token create till --bucket carts --can read,write --ttl 90d > till.token
+		Example: `  (umask 077; henge token create till --bucket carts --can read,write --ttl 90d > till.new) && mv till.new till.token
   henge token create shop --bucket "shop-*" --can own,read,write,list
   henge token create cook --grant orders=read,watch --grant meals=write
   henge token create prometheus --can metrics`,
@@ -121,13 +121,24 @@ func (a *app) tokenRotate() *cobra.Command {
 		Short: "Give a token a new secret and print it",
 		Long: `Gives a token a new secret and prints it. The old secret stays valid for --overlap, but not
 beyond its original expiry. The rotated token cannot outlive the token that rotates it, even
-without --ttl.`,
-		Example: `  henge token rotate till --overlap 24h --ttl 90d > till.token`,
+without --ttl. A token has at most two secrets, so a rotation ends the overlap of an earlier one.
+
+Do not redirect the output to the file that is in use: the shell empties that file first, even
+if the command then fails.`,
+		Example: `  (umask 077; henge token rotate till --overlap 24h --ttl 90d > till.new) && mv till.new till.token`,
 		Args:    exactArgs("a token name"),
 	}, func(ctx context.Context, c *client.Client, args []string) error {
+		before, _ := c.Tokens(ctx) // only for the warning, so it may fail
 		created, err := c.RotateToken(ctx, args[0], t)
 		if err != nil {
 			return wrapError("token rotate", args[0], err)
+		}
+
+		for _, old := range before {
+			if old.Name == created.Name && old.FormerExpires.After(time.Now()) {
+				a.warn(fmt.Sprintf("this rotation has ended the overlap of the previous one, which would have lasted until %s; "+
+					"clients that still use the secret from before that are rejected now", formatTimeOr(old.FormerExpires, "")))
+			}
 		}
 		return a.printNewToken(created)
 	})

@@ -1,8 +1,10 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -26,7 +28,8 @@ func EnvVar(flag string) string {
 
 // Apply sets each flag of fs that is not on the command line from environ (entries of the form "NAME=value") or,
 // failing that, from the file named by --config or HENGE_CONFIG. The error lists the invalid settings and their source.
-func Apply(fs *pflag.FlagSet, environ []string) error {
+// warn receives the problems that are not errors.
+func Apply(fs *pflag.FlagSet, environ []string, warn func(string)) error {
 	variables := make(map[string]string) // empty counts as unset, so that "NAME= henge ..." overrides an export
 	for _, entry := range environ {
 		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, Prefix) && value != "" {
@@ -49,11 +52,11 @@ func Apply(fs *pflag.FlagSet, environ []string) error {
 	if err != nil || path == "" {
 		return err
 	}
-	return applyFile(fs, path)
+	return applyFile(fs, path, warn)
 }
 
 // applyFile sets the flags that are still unset from the YAML file at path.
-func applyFile(fs *pflag.FlagSet, path string) error {
+func applyFile(fs *pflag.FlagSet, path string, warn func(string)) error {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("configuration file: %w", err)
@@ -78,14 +81,42 @@ func applyFile(fs *pflag.FlagSet, path string) error {
 		return err
 	}
 
-	return applySource(fs, func(flag string) string { return path + ": " + flag }, func(f *pflag.Flag) error {
+	err = applySource(fs, func(flag string) string { return path + ": " + flag }, func(f *pflag.Flag) error {
 		node, given := settings[f.Name]
 		if !given || isBlank(&node) {
 			return nil
 		}
 		return setNode(fs, f, &node)
 	})
+
+	// The warning comes last, because the file may select its format.
+	if hasLaterDocument(raw) {
+		warn(fmt.Sprintf("configuration file %s has several YAML documents, and only the first is used; remove the --- between them", path))
+	}
+	return err
 }
+
+// hasLaterDocument reports whether a YAML file has any content after its first document.
+func hasLaterDocument(raw []byte) bool {
+	documents := yaml.NewDecoder(bytes.NewReader(raw))
+	for isFirst := true; ; isFirst = false {
+		var content any
+		err := documents.Decode(&content)
+		if err != nil {
+			return !isFirst && !errors.Is(err, io.EOF)
+		}
+		if !isFirst && content != nil {
+			return true
+		}
+	}
+}
+
+// sourceAnnotation is the key of the annotation that Source returns.
+const sourceAnnotation = "source"
+
+// Source returns where Apply has found the value of a flag, as "HENGE_BUCKET" or "henge.yaml: bucket". It returns "" if
+// the flag is on the command line or unset.
+func Source(f *pflag.Flag) string { return strings.Join(f.Annotations[sourceAnnotation], "") }
 
 // applySource applies one configuration source (environment or file) to every flag that is still unset. Setting a flag
 // marks it as changed, so that sources of lower precedence skip it.
@@ -95,7 +126,11 @@ func applySource(fs *pflag.FlagSet, where func(flag string) string, set func(f *
 		if f.Changed {
 			return
 		}
-		if err := set(f); err != nil {
+		err := set(f)
+		if err == nil && f.Changed {
+			err = fs.SetAnnotation(f.Name, sourceAnnotation, []string{where(f.Name)})
+		}
+		if err != nil {
 			problems = append(problems, fmt.Errorf("%s: %w", where(f.Name), ExplainFlagError(err)))
 		}
 	})

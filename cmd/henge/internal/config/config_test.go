@@ -91,7 +91,7 @@ func TestApply_Precedence(t *testing.T) {
 			if c.yaml != "" {
 				env = append(slices.Clone(env), "HENGE_CONFIG="+writeConfig(t, c.yaml))
 			}
-			must.Do(t, config.Apply(fs, env))
+			must.Do(t, config.Apply(fs, env, failOnWarning(t)))
 			if diff := cmp.Diff(c.want, got); diff != "" {
 				t.Errorf("settings (-want +got):\n%s", diff)
 			}
@@ -113,7 +113,7 @@ func TestApply_StringsAreVerbatim(t *testing.T) {
 			t.Run(name+" "+text, func(t *testing.T) {
 				var got flagValues
 				fs := newFlagSet(&got)
-				must.Do(t, errors.Join(fs.Parse(source.args), config.Apply(fs, source.env)))
+				must.Do(t, errors.Join(fs.Parse(source.args), config.Apply(fs, source.env, failOnWarning(t))))
 				if diff := cmp.Diff(want, got); diff != "" {
 					t.Errorf("settings (-want +got):\n%s", diff)
 				}
@@ -125,13 +125,13 @@ func TestApply_StringsAreVerbatim(t *testing.T) {
 func TestApply_YAMLNumbersAndBooleans(t *testing.T) {
 	for text, want := range map[string]int{"7": 7, "010": 8, "0o17": 15, "0x1F": 31, "1_000": 1000, "1e3": 1000, "16.0": 16, "-5": -5, "'7'": 7} {
 		var got flagValues
-		if err := config.Apply(newFlagSet(&got), []string{"HENGE_CONFIG=" + writeConfig(t, "count: "+text+"\n")}); err != nil || got.Count != want {
+		if err := config.Apply(newFlagSet(&got), []string{"HENGE_CONFIG=" + writeConfig(t, "count: "+text+"\n")}, failOnWarning(t)); err != nil || got.Count != want {
 			t.Errorf("count: %s is %d, want %d; %v", text, got.Count, want, err)
 		}
 	}
 	for _, text := range []string{"true", "True", "1", "t"} {
 		var got flagValues
-		if err := config.Apply(newFlagSet(&got), []string{"HENGE_CONFIG=" + writeConfig(t, "on: "+text+"\nwait: 1m30s\n")}); err != nil || !got.On || got.Wait != 90*time.Second {
+		if err := config.Apply(newFlagSet(&got), []string{"HENGE_CONFIG=" + writeConfig(t, "on: "+text+"\nwait: 1m30s\n")}, failOnWarning(t)); err != nil || !got.On || got.Wait != 90*time.Second {
 			t.Errorf("on: %s is %v, want true; wait %v, want 1m30s; %v", text, got.On, got.Wait, err)
 		}
 	}
@@ -167,7 +167,7 @@ func TestApply_Errors(t *testing.T) {
 			if c.yaml != "" {
 				env = append(slices.Clone(env), "HENGE_CONFIG="+writeConfig(t, c.yaml))
 			}
-			err := config.Apply(newFlagSet(&got), env)
+			err := config.Apply(newFlagSet(&got), env, failOnWarning(t))
 			if err == nil {
 				t.Fatal("no error")
 			}
@@ -188,5 +188,28 @@ func TestUnknownVariables_ListsUnmatched(t *testing.T) {
 	got := config.UnknownVariables([]string{"HENGE_COUNT=1", "HENGE_CUONT=1", "HENGE_LOG_NAME=x", "HENGE_EMPTY=", "PATH=/bin", "HENGE_A=1"}, newFlagSet(&s))
 	if want := []string{"HENGE_A", "HENGE_CUONT"}; !slices.Equal(got, want) {
 		t.Errorf("unknown variables %v, want %v", got, want)
+	}
+}
+
+func failOnWarning(t *testing.T) func(string) {
+	return func(warning string) { t.Errorf("unexpected warning: %s", warning) }
+}
+
+// Settings after a second --- are ignored, which must not happen silently. Markers around one document are harmless.
+func TestApply_WarnsOfLaterDocuments(t *testing.T) {
+	for text, want := range map[string]int{
+		"count: 1\n":                         0,
+		"---\ncount: 1\n...\n":               0,
+		"count: 1\n---\n# nothing\n":         0,
+		"count: 1\n---\non: true\n":          1,
+		"count: 1\n---\n---\non: true\n":     1,
+		"count: 1\n---\non: [unterminated\n": 1,
+	} {
+		var got flagValues
+		warnings := 0
+		must.Do(t, config.Apply(newFlagSet(&got), []string{"HENGE_CONFIG=" + writeConfig(t, text)}, func(string) { warnings++ }))
+		if warnings != want || got.Count != 1 || got.On {
+			t.Errorf("%q: got %+v and %d warnings, want only the count and %d", text, got, warnings, want)
+		}
 	}
 }

@@ -22,7 +22,7 @@ func FuzzApply(f *testing.F) {
 			must.Do(t, os.WriteFile(path, []byte(file), 0o600))
 			fs := newFlagSet(&got)
 			must.Do(t, fs.Parse([]string{"--config", path, "--on=false"}))
-			err = config.Apply(fs, []string{"HENGE_WAIT=0s"})
+			err = config.Apply(fs, []string{"HENGE_WAIT=0s"}, func(string) {})
 			return got, err
 		}
 		if got, err := apply(text); got.On || got.Wait != 0 || err != nil && !strings.Contains(err.Error(), path) {
