@@ -27,6 +27,8 @@
 //  2. Collected deletes. A rebalance does not copy a key whose tombstone has been collected, so new replicas have no
 //     record of the delete. Each store therefore counts the removed members and added replicas, and reports its log as
 //     truncated before a position if a majority of the replicas may be new since then. A feed that is behind resets.
+//     For a change log, that position is the watermark: the timestamp of the newest collected key, plus the maximum
+//     clock skew. A feed beyond it would not have read that key's copies either (storage/changelog_watermark.go).
 //
 //  3. Reclaimed values. An expired value whose space was reclaimed keeps the identity of its last TTL renewal, in the
 //     log and in the feed. Otherwise a consumer could miss that renewal.
@@ -128,6 +130,9 @@
 // With R = 1, a feed can deliver a write that is then lost with its node. Each join is checked against the maximum
 // clock skew alone, so if all members are replaced repeatedly by nodes whose clocks are each a little further behind, a
 // consumer that is away meanwhile can miss writes.
+//
+// A record that raises its store's watermark because it is late reaches the other members only when the next layout change
+// begins. If every replica that logged it is down by then and never returns, a consumer that is behind can miss it.
 //
 // A key that was deleted in time can get an expiry event if its delete has no removal record or did not see the key's
 // latest write, or if the tombstone was collected before the feed read a stale replica's record. A key can expire

@@ -175,14 +175,14 @@ func (gc *Collector) fetchEpochs(ctx context.Context, state *ring.State, from ri
 	return epochs
 }
 
-// epochTable returns this node's GC epochs for the given partitions, or for all if there are none.
+// epochTable returns this node's watermark, and its GC epochs for the given partitions, or for all if there are none.
 func (gc *Collector) epochTable(state *ring.State, partitions []ring.Partition) *roundResponse {
 	if len(partitions) == 0 {
 		for p := range state.Layout {
 			partitions = append(partitions, ring.Partition(p))
 		}
 	}
-	resp := &roundResponse{Epochs: make([]epochPair, len(partitions))}
+	resp := &roundResponse{Epochs: make([]epochPair, len(partitions)), Watermark: gc.opts.Store.Changes.Watermark()}
 	for i, p := range partitions {
 		e := gc.opts.Store.Epochs.Of(p)
 		resp.Epochs[i] = epochPair{e.Raised, e.Committed, e.Awaited}

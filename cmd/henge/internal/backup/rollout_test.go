@@ -1,0 +1,198 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
+)
+
+// deployment is a cluster of three pods with a backed-up bucket. A rollout replaces them by pods with empty disks.
+type deployment struct {
+	testCluster
+	t       *testing.T
+	memory  *henge.Memory
+	wall    steppedClock // of all pods
+	created int
+	dir     string
+	want    map[string]string
+}
+
+// deploymentGrace lets a key be backed up and collected in the same round of a test, with the margins for clock skew.
+const deploymentGrace = 5 * time.Minute
+
+func startDeployment(t *testing.T) *deployment {
+	d := &deployment{t: t, memory: henge.NewMemory(3), dir: t.TempDir(), want: map[string]string{}}
+	for range 3 {
+		d.openPod()
+	}
+	d.awaitJoined()
+	d.Node = d.members[0]
+
+	time.Sleep(5 * time.Second) // until the format level has risen
+	must.Get(d.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+		s.GraceMillis = deploymentGrace.Milliseconds()
+		return s, nil
+	}))(t)
+	d.create(t, "b", wire.BucketChange{Policy: new("lww"), Changes: new(true)})
+	return d
+}
+
+func (d *deployment) openPod() {
+	d.created++
+	o := henge.Options{AutoManage: true, LeaveOnShutdown: true, Partitions: 32, Seams: henge.Seams{Clock: &d.wall}}
+	n := must.Get(d.memory.Open(d.t.Context(), fmt.Sprint("pod", d.created), o))(d.t)
+	d.t.Cleanup(func() { _ = n.Close() }) // a rollout may have closed it
+	d.members = append(d.members, n)
+}
+
+func (d *deployment) awaitJoined() {
+	for began := time.Now(); slices.ContainsFunc(d.members, func(n *henge.Node) bool { return n.CheckJoined() != nil }); time.Sleep(time.Second) {
+		if time.Since(began) > 10*time.Minute {
+			d.t.Fatal("a pod has not joined")
+		}
+	}
+}
+
+// rollOut replaces all pods. As in Kubernetes, each new pod starts while the previous old one is leaving.
+func (d *deployment) rollOut() {
+	d.openPod()
+	for i := range 3 {
+		d.awaitJoined()
+		old := d.members[0]
+		d.members = d.members[1:]
+		d.Node = d.members[0]
+		if i < 2 {
+			d.openPod()
+		}
+
+		must.Do(d.t, old.AwaitSafeToStop(d.t.Context()))
+		must.Do(d.t, old.Drain(d.t.Context()))
+		must.Do(d.t, old.Close())
+	}
+}
+
+func (d *deployment) set(key, value string) {
+	d.put(d.t, "b", key, value)
+	d.want[key] = value
+}
+
+func (d *deployment) remove(key string) {
+	must.Get(d.Bucket("b").Delete(d.t.Context(), key, henge.WriteOptions{}))(d.t)
+	delete(d.want, key)
+}
+
+// expire removes a key by a renewal, which leaves its timestamp unchanged.
+func (d *deployment) expire(key string) {
+	must.Get(d.Bucket("b").Renew(d.t.Context(), key, time.Second))(d.t)
+	delete(d.want, key)
+}
+
+// awaitCollected waits until no pod has a tombstone or an expired value.
+func (d *deployment) awaitCollected() {
+	for began := time.Now(); ; time.Sleep(10 * time.Second) {
+		remaining := 0
+		for _, n := range d.members {
+			remaining += countDeletedKeys(d.t, n)
+		}
+		if remaining == 0 {
+			return
+		}
+		if time.Since(began) > 6*deploymentGrace {
+			d.t.Fatalf("%d deleted keys were not collected", remaining)
+		}
+	}
+}
+
+func countDeletedKeys(t *testing.T, n *henge.Node) int {
+	for _, family := range must.Get(n.Metrics().Gather())(t) {
+		if family.GetName() == "henge_deleted_keys" {
+			return int(family.GetMetric()[0].GetGauge().GetValue())
+		}
+	}
+	t.Fatal("the metric henge_deleted_keys is missing")
+	return 0
+}
+
+// backUp takes a backup once the writes so far are outside the margins for clock skew. It checks that a restore equals
+// the bucket, and reports whether the backup was a full one.
+func (d *deployment) backUp() (isFull bool) {
+	d.t.Helper()
+	time.Sleep(150 * time.Second)
+	file := mustBackup(d.t, &d.testCluster, d.dir).results["b"].File
+	wantRestored(d.t, &d.testCluster, d.dir, "b", d.want)
+	return file != nil && file.Full
+}
+
+// Between two backups, keys are collected whose deletes the first one has, a live key is rewritten, and all pods are
+// replaced. Every backup is incremental, and restores the bucket.
+func TestRollout_BackupsStayIncremental(t *testing.T) {
+	must.SkipUnlessLong(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := startDeployment(t)
+		for i := range 30 {
+			d.set(fmt.Sprint("k", i), "v")
+		}
+		d.backUp()
+
+		d.remove("k29")
+		for i := range 10 {
+			if d.backUp() {
+				t.Errorf("the backup after %d rollouts was a full one", i)
+			}
+			d.set("busy", fmt.Sprint(i))
+			d.awaitCollected()
+
+			// Only the copies that the rollout makes have records of these.
+			d.remove(fmt.Sprint("k", i))
+			d.expire(fmt.Sprint("k", 10+i))
+			time.Sleep(70 * time.Second)
+			d.rollOut()
+		}
+		if d.backUp() {
+			t.Error("the last backup was a full one")
+		}
+	})
+}
+
+// A key is removed after a backup, and collected before a rollout, so no log has a record of that. The next backup
+// notices it, whatever the clocks do, and even if no pod that took part in the collection is left.
+func TestRollout_BackupsMissNoDelete(t *testing.T) {
+	must.SkipUnlessLong(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := startDeployment(t)
+		for i := range 10 {
+			d.set(fmt.Sprint("k", i), "v")
+		}
+		d.backUp()
+
+		for i, round := range []struct {
+			remove   func(key string)
+			jump     time.Duration // of all clocks, after the removal
+			rollouts int
+		}{
+			{d.remove, 0, 1},
+			{d.expire, 0, 1},
+			{d.remove, 0, 2},
+			{d.remove, time.Hour, 1},
+			{d.expire, time.Hour, 2},
+			{d.remove, -2 * time.Minute, 1},
+			{d.expire, -2 * time.Minute, 2},
+		} {
+			round.remove(fmt.Sprint("k", i))
+			d.wall.step(round.jump)
+			d.awaitCollected()
+			for range round.rollouts {
+				d.rollOut()
+			}
+			if !d.backUp() {
+				t.Errorf("the backup of round %d was incremental, although its change is in no log", i)
+			}
+		}
+	})
+}
