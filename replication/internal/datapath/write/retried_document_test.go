@@ -94,7 +94,7 @@ func TestMerge_BusyDocumentRecoversFromRetry(t *testing.T) {
 
 		// Each retried document has a twin that gets the same writes without a retry.
 		keyOf := func(name string) storage.Key { return storage.Key{Bucket: key.Bucket, Key: name} }
-		retried := map[string]string{"set": fillCart}
+		retried := map[string]string{"set": fillCart, "inc": `{"inc":{"visits":1}}`, "drop": `{"drop":["absent"]}`}
 		for name, update := range retried {
 			must.Do(t, p[0].MergeUpdate(t, keyOf(name), update, retryOptions))
 			must.Do(t, p[0].MergeUpdate(t, keyOf(name+" twin"), update, request.WriteOptions{}))
