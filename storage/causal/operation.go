@@ -25,8 +25,6 @@ func (op OpID) FollowUp() OpID {
 // IsSameWrite reports whether two IDs belong to one client's write or its follow-ups.
 func (op OpID) IsSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byte(other[1:]) }
 
-func (op OpID) isSameWrite(other OpID) bool { return op.IsSameWrite(other) }
-
 // NewOpID derives an OpID from the client's operation ID, the request method and the body, so that reusing an ID for a
 // different request yields a different operation. secret prevents clients from choosing the result.
 func NewOpID(secret, id, verb string, body []byte) OpID {
