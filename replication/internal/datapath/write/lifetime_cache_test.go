@@ -67,7 +67,7 @@ func (c *lifetimeCache) intern(o *causal.Object) *causal.Object {
 
 	key := internKey{digest: o.Digest(nil, "", "")}
 	if o.Register != nil {
-		key.acceptor = uint64(o.Register.Acceptor)
+		key.acceptor = o.Register.Acceptor
 	}
 	return c.objects.get(key, func() *causal.Object { return o.At(causal.Epoch{}) })
 }
