@@ -184,6 +184,7 @@ type DigestLookup struct {
 	pos     ring.Position
 	segment ring.Segment
 	leaf    uint64 // hash of the key's Merkle leaf, used to detect concurrent writes
+	writes  uint32 // the key's write counter, which also detects a change of only the vote, since digests omit that
 }
 
 // CachedDigest returns the digest of k's object from the metadata cache, without I/O. A later ReadCached returns that
@@ -205,6 +206,7 @@ func (s *Store) CachedDigest(k Key) (m DigestLookup) {
 	// Load the leaf before the digest, so that populateCaches notices every write that the digest may lack.
 	m.segment = m.pos.Segment(len(l.states))
 	m.leaf = m.tree.leaves[m.segment].Load()
+	m.writes = s.Partitions.writes.at(m.pos).Load()
 	m.Digest, m.Known = s.metaCache.getDigest(m.tree, k)
 	if m.Known {
 		s.engine.counters.Heads.Add(1)
@@ -230,8 +232,8 @@ func (s *Store) ReadCached(ctx context.Context, k Key, m DigestLookup) (*causal.
 }
 
 // populateCaches adds an object that was read from disk to the metadata and value caches. It does nothing if a
-// concurrent write may have made the object stale: that is, if the key's lock is busy, or if the key's Merkle leaf has
-// changed since the cache lookup m that preceded the read.
+// concurrent write may have made the object stale: that is, if the key's lock is busy, or if the key's Merkle leaf or
+// write counter has changed since the cache lookup m that preceded the read.
 func (s *Store) populateCaches(k Key, m *DigestLookup, o *causal.Object, raw []byte) {
 	if !m.Known {
 		m.Digest = o.Digest(m.tree.secret, k.Bucket, k.Key)
@@ -240,7 +242,7 @@ func (s *Store) populateCaches(k Key, m *DigestLookup, o *causal.Object, raw []b
 		return
 	}
 	defer s.Partitions.locks[m.segment].release()
-	if m.tree.leaves[m.segment].Load() != m.leaf {
+	if m.tree.leaves[m.segment].Load() != m.leaf || s.Partitions.writes.at(m.pos).Load() != m.writes {
 		return
 	}
 	if !m.Known {

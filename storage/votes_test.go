@@ -105,3 +105,22 @@ func TestVotes_OwnVoteSurvivesRepair(t *testing.T) {
 		}
 	})
 }
+
+// A read that races with the withdrawal of a vote does not bring the vote back through the caches, although the
+// object's digest and Merkle leaf stay the same.
+func TestVotes_WithdrawnDuringRead(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), Options{})
+	k, accepted := testKey(0), acceptedObject(1)
+	storeVote(t, s, k, accepted)
+
+	// These are the steps of ReadCached after a miss.
+	lookup := s.CachedDigest(k)
+	read, raw, err := s.readObject(t.Context(), k, lookup.at)
+	must.Do(t, err)
+	storeVote(t, s, k, accepted.WithoutVote())
+	s.populateCaches(k, &lookup, read, raw)
+
+	if o := must.Get(s.ReadCached(t.Context(), k, s.CachedDigest(k)))(t); o.Register.Acceptor != 0 {
+		t.Errorf("a later read returns the vote of node %d", o.Register.Acceptor)
+	}
+}

@@ -83,6 +83,16 @@ func (rb *Rebalancer) copyPartition(j transferJob) error {
 	if err != nil {
 		return err
 	}
+
+	rb.mu.Lock()
+	_, hasBegun := rb.completedSourcesLocked(j.partition, e)
+	rb.mu.Unlock()
+	if !hasBegun {
+		if err := rb.withdrawVotes(state, j); err != nil {
+			return err
+		}
+	}
+
 	c, err := rb.loadProgress(j)
 	if err != nil {
 		return err
