@@ -96,7 +96,7 @@
 //
 //  4. Promises are never lowered, whatever the clocks show, because a delayed proposal could otherwise be chosen after
 //     a newer one. An upper bound on them survives restarts and moves with partitions. During a rebalance, every step
-//     needs a majority of both replica sets.
+//     needs a majority of both replica sets, and whatever treats a proposal as chosen counts both ([IsChosen]).
 //
 //  5. Garbage collection. A proposal carries the GC epoch from before its first phase, and a GC round compares the
 //     replicas again after it has raised the epoch, so that no earlier proposal outlives a purge and resurrects the
@@ -137,6 +137,13 @@
 // A read needs no ballot if a majority's latest durable votes are for the same proposal. That one is chosen, and
 // nothing higher was chosen before the read began, or a member of the majority would have it. For the same reason, a
 // read may return any chosen proposal whose votes were all cast after the read began.
+//
+// The votes must also have been cast in the replica set in which they are counted. After a set has shrunk, a minority of
+// the old replicas can be a majority of the new ones, although a higher ballot was prepared without them. Invariant: a
+// node that copies a partition keeps no vote from before that copy (see package rebalance). If the set shrinks, all new
+// replicas copy. Otherwise a majority of the new set either consists of old replicas, and is a majority of the old set
+// too, or includes a node that has copied. That node has voted in the copy phase or later, so the proposal was prepared
+// by a majority of the new set.
 //
 // A restart, the copying of a partition and a shared slot (see [Slots]) can only raise a promise. A majority thus
 // refuses every ballot below that of a collected tombstone. A proposal that was prepared earlier carries an old GC

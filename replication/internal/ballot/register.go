@@ -2,6 +2,7 @@ package ballot
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/ring"
@@ -87,6 +88,18 @@ func VoteIn(stored *causal.Object, self ring.NodeID) causal.Stamp {
 		return NoVote
 	}
 	return stored.Register.Ballot
+}
+
+// IsChosen reports whether the votes of the given nodes have chosen a proposal. While the partition moves, they must be a
+// majority of both replica sets (protocol rule R4), because the other set could otherwise choose a rival.
+func IsChosen(voters []ring.NodeID, e ring.Entry) bool {
+	voteOf := func(id ring.NodeID) Vote {
+		if slices.Contains(voters, id) {
+			return For
+		}
+		return Against
+	}
+	return Decide(voteOf, e.Serving, e.Second()) == Won
 }
 
 // The bounds of the step by which a ballot for a linearizable key exceeds its rival after repeated losses. Each is above

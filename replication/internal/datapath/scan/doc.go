@@ -32,7 +32,7 @@
 //
 // A scan with values is the source of a backup, so it must not return a proposal that was never chosen (rule 7 of
 // "Linearizable buckets" in package ballot). A row is therefore confirmed by a get, unless a majority has voted for it
-// (register.go). Most rows need no get:
+// (register.go). While its partition moves, that takes a majority of both replica sets. Most rows need no get:
 //
 //   - A ballot identifies its value, so a page in key order needs the value from only one replica, and only the votes
 //     from the others.

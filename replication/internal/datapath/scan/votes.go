@@ -65,9 +65,10 @@ func joinCopies(a, b *causal.Object) *causal.Object {
 	return a
 }
 
-// addMissingVotes requests further replicas' votes for the rows that lack a majority because some copy is no vote. After a
-// node has joined or caught up, that is every row that it stores, and a get for each would make the scan over ten times
-// slower. The responses are optional: a row that still lacks votes is confirmed by a get.
+// addMissingVotes requests further replicas' votes for the rows that lack a majority because some copy is no vote, or
+// because a voter is leaving the replica set. After a node has joined or caught up, that is every row that it stores, and
+// a get for each would make the scan over ten times slower. The responses are optional: a row that still lacks votes is
+// confirmed by a get.
 func (s *scanRequest) addMissingVotes(ctx context.Context, rows []message.Row) {
 	if !s.Bucket.Linearizable || !s.options.Values || s.Placement.State.Format < formatlevel.VotePages {
 		return
@@ -104,8 +105,10 @@ func (s *scanRequest) addMissingVotes(ctx context.Context, rows []message.Row) {
 
 // furtherVoters returns the live replicas whose votes could save the get of a row.
 func (s *scanRequest) furtherVoters(row message.Row) []ring.NodeID {
-	majority := ballot.Majority(s.replicasOf(row))
-	if len(row.NonVoters) == 0 || len(row.Voters) >= majority {
+	entry := s.entryOf(row)
+	majority := ballot.Majority(entry.Serving)
+	isDisputed := len(row.NonVoters) == 0 && len(row.Voters) < majority // a replica has returned another proposal
+	if isDisputed || ballot.IsChosen(row.Voters, entry) {
 		return nil
 	}
 
@@ -115,7 +118,7 @@ func (s *scanRequest) furtherVoters(row message.Row) []ring.NodeID {
 		wasRead := id == s.scanner.Self || slices.Contains(row.Voters, id) || slices.Contains(row.NonVoters, id)
 		return wasRead || slices.Contains(p.Distant, id) && !p.NeedsDistantReplica(majority)
 	})
-	if len(row.Voters)+len(nodes) < majority {
+	if !ballot.IsChosen(slices.Concat(row.Voters, nodes), entry) {
 		return nil
 	}
 	return nodes
