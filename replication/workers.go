@@ -19,6 +19,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/replication/internal/handoff"
+	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/rebalance"
@@ -59,7 +60,7 @@ type Work struct {
 	Fence *repair.Quarantiner
 }
 
-func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *datapath.ClusterClock) *Work {
+func newWork(o *Options, p *peers.Peers, r *replica.Replica, leases *lease.Grantor, t *datapath.ClusterClock) *Work {
 	// The governor limits the bandwidth of all background work to the cluster's transfer rate, in bytes per second.
 	w := &Work{Governor: background.NewGovernor(background.GovernorOptions{Clock: o.Clock, Budget: func() float64 {
 		var settings ring.Settings
@@ -76,7 +77,7 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *datapath.Cluster
 	})
 	w.Transfer = rebalance.New(rebalance.Options{
 		Store: o.Store, Cluster: rebalanceEnv{p, voters}, Acceptor: r, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
-		HasClients: w.Governor.HasClients,
+		HasClients: w.Governor.HasClients, AwaitLeases: leases.AwaitOutdated,
 	})
 	w.AntiEntropy = antientropy.New(antientropy.Options{
 		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.AntiEntropyInterval,

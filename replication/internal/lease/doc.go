@@ -58,6 +58,15 @@
 // time, so a lease is tied to the cluster state in which it was requested: the holder uses it only under that version,
 // and the grantor exempts a write only while it has that version too.
 //
+// # Layout changes
+//
+// The claim helps only while every write quorum includes the holder or a grantor, and a partition's new replica set may
+// have a quorum without them. Invariant: a node reports a cluster state to the driver of a layout change only after the
+// leases that it granted under older layout entries have expired (Grantor.AwaitOutdated), and it grants no more of
+// those. Writes stop needing the old set only after a majority of it has reported (protocol rule R4). That majority
+// includes a grantor, whose lease has expired, or the holder, which uses no lease of an earlier state. Each phase of a
+// layout change can therefore take one lease duration longer.
+//
 // # Limits
 //
 // A write that B did not acknowledge and that is not covered by case 5 stays invisible to gets at A for up to one
@@ -81,5 +90,6 @@
 // # Tests
 //
 // lease_test.go tests the holder and the grantor, duration_test.go long leases, and bucket_test.go the buckets with
-// their own coordinators. lease_test.go of package read runs gets and writes under leases on whole nodes.
+// their own coordinators. lease_test.go of package read runs gets and writes under leases on whole nodes, and
+// lease_layout_test.go moves the partition meanwhile.
 package lease

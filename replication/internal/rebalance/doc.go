@@ -26,6 +26,10 @@
 // (package ballot). Its progress survives a restart. If the replica set shrinks, the remaining replicas do the same,
 // but compare leaves with every source.
 //
+// Before it copies a partition, a node withdraws its votes for the linearizable keys in it (votes.go; package ballot has
+// the reason). A joining replica has hardly any. After a replica set has shrunk, however, each remaining replica has
+// read the partition once and rewritten those keys, and the next get of each key makes a proposal.
+//
 // Claim: the joining replica ends with everything that its sources had, and with every write that it has received
 // meanwhile. Each of the two shortcuts has a rule for that:
 //
@@ -48,8 +52,9 @@
 //	        ── fetch(keys) ────────────▶                   ── object ─────────▶
 //	        ◀─ objects ─────────────────                   ◀─ ack ─────────────
 //
-// The driver bases each phase change on the members' Reports, which they send after an fsync. Status
-// displays use quick reports instead, which do not block and guarantee nothing.
+// The driver bases each phase change on the members' Reports, which they send after an fsync, and after the read leases
+// that they have granted under earlier phases have expired (see package lease). Status displays use quick reports
+// instead, which do not block and guarantee nothing.
 //
 // Package streaming reads, validates and bounds the pages, and persists the progress of a copy. All
 // reads and transfers are charged to the background budget.
@@ -67,5 +72,5 @@
 //
 // driver_test.go tests the changes of phase, and transfer_test.go the copying and dropping of partitions.
 // layout_change_test.go of package write tests the requests that run meanwhile, and ingest_test.go of package storage
-// tests ingestion.
+// tests ingestion. search_test.go checks rule R4 in every short schedule of puts, ballots, hints and leases.
 package rebalance

@@ -49,6 +49,8 @@ type Options struct {
 	Logger   *slog.Logger
 	// HasClients, if set, reports whether client requests would throttle this node's transfers.
 	HasClients func() bool
+	// AwaitLeases, if set, waits until the read leases that this node has granted under earlier layouts have expired.
+	AwaitLeases func(context.Context, *ring.State) error
 }
 
 const (

@@ -69,6 +69,14 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 	if err := rb.opts.Cluster.WaitInstalled(ctx); err != nil {
 		return nil, err
 	}
+
+	// The report says that no read under an older layout counts this node any more, and a read under its lease does.
+	if rb.opts.AwaitLeases != nil {
+		if err := rb.opts.AwaitLeases(ctx, state); err != nil {
+			return nil, err
+		}
+	}
+
 	r, err := rb.baseReport(ctx, state, leftoverCountLimit)
 	if err != nil {
 		return nil, err
