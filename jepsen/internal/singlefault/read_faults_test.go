@@ -1,6 +1,8 @@
 package singlefault
 
 import (
+	"bytes"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,13 +31,28 @@ type readDelayDisk struct {
 	vfs.FS
 	commitLocker
 
-	delay   atomic.Int64
+	delays  atomic.Pointer[func() time.Duration]
 	delayed atomic.Int64 // counts the reads that the delay has applied to
+
+	// steppedAside signals a waiting receiver that the node has logged a step aside. Its metrics cannot show the time of that,
+	// because gathering them reads the disk.
+	steppedAside chan struct{}
+}
+
+// Write receives the node's warnings.
+func (d *readDelayDisk) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("stepping aside")) {
+		select {
+		case d.steppedAside <- struct{}{}:
+		default:
+		}
+	}
+	return len(line), nil
 }
 
 // restartWithReadDelay restarts a node, which moves its data to sstables and empties its caches.
 func restartWithReadDelay(t *testing.T, n *lab.Node, cacheBytes int64, delay time.Duration) *readDelayDisk {
-	d := new(readDelayDisk)
+	d := &readDelayDisk{steppedAside: make(chan struct{})}
 	d.setDelay(delay)
 	ctx := nodeoptions.WithEdit(t.Context(), func(o *henge.Options) {
 		d.FS = errorfs.Wrap(o.Seams.FS, errorfs.InjectorFunc(d.delayRead))
@@ -46,6 +63,7 @@ func restartWithReadDelay(t *testing.T, n *lab.Node, cacheBytes int64, delay tim
 		d.commitLocker = locker
 		o.Seams.FS = d
 		o.CacheBytes = cacheBytes
+		o.Logger = slog.New(slog.NewMultiHandler(o.Logger.Handler(), slog.NewTextHandler(d, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	})
 
 	n.Kill()
@@ -55,11 +73,19 @@ func restartWithReadDelay(t *testing.T, n *lab.Node, cacheBytes int64, delay tim
 	return d
 }
 
-func (d *readDelayDisk) setDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+func (d *readDelayDisk) setDelay(delay time.Duration) {
+	d.setDelays(func() time.Duration { return delay })
+}
+
+// setDelays makes each read take as long as the function returns.
+func (d *readDelayDisk) setDelays(draw func() time.Duration) { d.delays.Store(&draw) }
 
 func (d *readDelayDisk) delayRead(op errorfs.Op) error {
-	delay := time.Duration(d.delay.Load())
-	if delay > 0 && op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+	if op.Kind != errorfs.OpFileReadAt || !strings.HasSuffix(op.Path, ".sst") {
+		return nil
+	}
+
+	if delay := (*d.delays.Load())(); delay > 0 {
 		d.delayed.Add(1)
 		time.Sleep(delay)
 	}

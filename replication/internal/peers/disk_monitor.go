@@ -118,12 +118,19 @@ func (m *DiskMonitor) latency() diskLatency {
 		syncs = storage.CommitLatency{}
 	}
 	reads, oldestRead := opts.Store.CurrentDiskReads(diskInterval)
+	longMean, slowestRead := opts.Store.PastDiskReads(longReadPeriod)
 
 	l := diskLatency{
 		isInUse: isSyncing || reads > 0 || oldestRead > 0,
-		recent:  max(syncs.Recent, reads), steady: syncs.Recent, inFlight: max(syncs.InFlight, oldestRead),
+		recent:  max(syncs.Recent, reads), mean: syncs.Recent, steady: syncs.Recent, inFlight: max(syncs.InFlight, oldestRead),
 	}
-	if opts.Clock.Now().Sub(m.started) >= warmUpPeriod {
+	if isUsualDelay(oldestRead, slowestRead) {
+		l.inFlight = syncs.InFlight
+	}
+	if reads > 0 && opts.Clock.Now().Sub(m.started) >= warmUpPeriod {
+		shortMean, _ := opts.Store.PastDiskReads(shortReadPeriod)
+		reads = min(2*shortMean, longMean)
+		l.mean = max(l.mean, reads)
 		l.steady = max(l.steady, readsPerLookup*reads)
 	}
 	return l
@@ -256,6 +263,11 @@ func (m *DiskMonitor) HandleProbe(ctx context.Context, req *rpc.Request) ([]byte
 	store := m.peers.opts.Store
 	if l := store.Commits.Latency(); max(l.Last, l.InFlight, store.DiskReadLatency()) > limit {
 		return nil, fmt.Errorf("probe disk: the latest fsync or reads have taken more than %v", limit)
+	}
+
+	// A node whose disk has stalled must not wait until this one has forgotten a slow period of its own.
+	if mean, _ := store.PastDiskReads(longReadPeriod); limit <= maxElevatedLimit && mean > limit {
+		return nil, fmt.Errorf("probe disk: the reads of the last %v have taken more than %v on average", longReadPeriod, limit)
 	}
 	return nil, m.probeOwnDisk(ctx, limit)
 }

@@ -60,6 +60,12 @@ const (
 	// readsPerLookup weighs reads against fsyncs. A write waits for one fsync, but a lookup that misses the block cache
 	// reads an index block and then a data block, and may do so for several LSM levels.
 	readsPerLookup = 2
+	// If the page cache serves most reads, a few misses in a row elevate a short average on any disk. Reads therefore count
+	// as elevated only by their mean over longReadPeriod, and the other disks must be faster over that period too. The mean
+	// over shortReadPeriod must be at least half as high, or a node would step aside after a slow period of all disks, as
+	// soon as the others had forgotten it.
+	longReadPeriod  = 10 * time.Second
+	shortReadPeriod = 2 * time.Second
 	// warmUpPeriod is how long after its start a node accepts elevated reads, because it is filling its caches while the
 	// others serve from theirs. A rolling restart would otherwise make each node step aside in turn.
 	warmUpPeriod = 5 * time.Minute
@@ -67,6 +73,9 @@ const (
 	stallFactor = 3
 	// slowFactor is how much faster the other disks must be. Otherwise another coordinator would gain little.
 	slowFactor = 4
+	// maxElevatedLimit is the highest limit of a probe for an elevated latency. The limit for a slow or stalled disk is always
+	// above it, so the probed node can distinguish the two.
+	maxElevatedLimit = slowLatency/slowFactor - time.Millisecond
 	// maxProbeLimit is the slowest fsync with which another node could serve a write within the default timeout.
 	maxProbeLimit = 250 * time.Millisecond
 
@@ -81,8 +90,16 @@ const (
 type diskLatency struct {
 	isInUse  bool
 	recent   time.Duration
-	steady   time.Duration // like recent, but reads count readsPerLookup times, and only after the warmUpPeriod
+	mean     time.Duration // like recent, but reads are averaged over seconds, and count only after the warmUpPeriod
+	steady   time.Duration // like mean, but reads count readsPerLookup times
 	inFlight time.Duration // how long the oldest operation in progress has taken
+}
+
+// isUsualDelay reports whether a read in flight is no sign of a stall, given its age and the slowest read that has ended
+// recently. On a throttled volume, where reads that miss the page cache routinely take slowLatency, about one in a hundred
+// takes stallFactor times as long. A read on such a disk must take twice that to count. An earlier stall is no excuse.
+func isUsualDelay(age, slowest time.Duration) bool {
+	return slowest >= slowLatency && max(age, slowest) < 2*stallFactor*slowLatency
 }
 
 // ownDisk decides the state of this node's disk. The zero value is DiskOK.
@@ -106,15 +123,19 @@ func (d *ownDisk) recordLatency(l diskLatency) {
 // in any case.
 func (d *ownDisk) probeLimit(l diskLatency) time.Duration {
 	latency := max(l.recent, l.inFlight/stallFactor)
+	mean := l.mean
 	if d.state == DiskSlow { // halve both thresholds, so that a disk that is close to one does not alternate
 		latency *= 2
+		mean *= 2
 	}
 
-	isSustained := d.elevated == elevatedChecks && l.steady >= elevatedLatency
-	if latency < slowLatency && !isSustained {
-		return 0
+	switch {
+	case latency >= slowLatency:
+		return min(latency/slowFactor, maxProbeLimit)
+	case d.elevated == elevatedChecks && l.steady >= elevatedLatency:
+		return min(mean/slowFactor, maxElevatedLimit)
 	}
-	return min(latency/slowFactor, maxProbeLimit)
+	return 0
 }
 
 // observe records a measurement. A fault takes effect at once, and a recovery after resumeDelay.

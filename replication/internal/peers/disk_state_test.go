@@ -35,7 +35,7 @@ func TestOwnDisk_ProbeLimit(t *testing.T) {
 
 // A moderate latency leads to a comparison only while it lasts without a break.
 func TestOwnDisk_SustainedLatency(t *testing.T) {
-	elevated := diskLatency{recent: 40 * time.Millisecond, steady: 40 * time.Millisecond}
+	elevated := diskLatency{recent: 40 * time.Millisecond, mean: 40 * time.Millisecond, steady: 40 * time.Millisecond}
 	for name, interruption := range map[string]diskLatency{
 		"fast":       {recent: 20 * time.Millisecond, steady: 20 * time.Millisecond},
 		"idle":       {},
@@ -50,6 +50,42 @@ func TestOwnDisk_SustainedLatency(t *testing.T) {
 				}
 			}
 			d.recordLatency(interruption)
+		}
+	}
+}
+
+// An elevated disk is compared by its mean, which a few slow reads do not raise, and never with the limit of a stalled one.
+func TestOwnDisk_ElevatedLimit(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		latency diskLatency
+		want    time.Duration
+	}{
+		"after a few misses": {diskLatency{recent: 60 * ms, mean: 16 * ms, steady: 32 * ms}, 4 * ms},
+		"after a stall":      {diskLatency{recent: ms, mean: time.Second, steady: 2 * time.Second}, maxElevatedLimit},
+		"during a stall":     {diskLatency{mean: 16 * ms, steady: 32 * ms, inFlight: 300 * ms}, 25 * ms},
+	} {
+		d := ownDisk{elevated: elevatedChecks}
+		if got := d.probeLimit(tc.latency); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// Only a disk whose reads are sometimes slow, and have not stalled, gets more time for a read.
+func TestOwnDisk_UsualDelay(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		age, slowest time.Duration
+		want         bool
+	}{
+		"fast disk":               {300 * ms, 99 * ms, false},
+		"throttled disk":          {500 * ms, 250 * ms, true},
+		"stall of throttled disk": {600 * ms, 250 * ms, false},
+		"second stall":            {300 * ms, time.Second, false},
+	} {
+		if got := isUsualDelay(tc.age, tc.slowest); got != tc.want {
+			t.Errorf("%s: got %t, want %t", name, got, tc.want)
 		}
 	}
 }

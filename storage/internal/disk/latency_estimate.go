@@ -15,6 +15,7 @@ type latencyEstimate struct {
 	average  time.Duration
 	inFlight []time.Time // when each operation in flight began, the oldest first
 	progress time.Time   // when an operation last ended, or began on an idle disk
+	window   latencyWindow
 }
 
 // begin records the start of an operation, and returns its argument for the call to end.
@@ -35,6 +36,7 @@ func (e *latencyEstimate) end(began, now time.Time) {
 	at := slices.Index(e.inFlight, began)
 	e.inFlight = slices.Delete(e.inFlight, at, at+1)
 	e.average += (now.Sub(began) - e.average) / 8
+	e.window.add(now.Sub(began), now)
 	e.progress = now
 }
 
