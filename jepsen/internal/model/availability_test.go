@@ -196,6 +196,42 @@ func TestLiveness_WrongClock(t *testing.T) {
 	}
 }
 
+// A step back of the cluster time excuses a write that was in flight, and only for as long as the step.
+func TestLiveness_ClocksStepBack(t *testing.T) {
+	clocks := func(nodes int, from, to, offset float64) (faults []evidence.Fault) {
+		for i := range nodes {
+			faults = append(faults, evidence.Fault{Kind: "clock", Nodes: []string{fmt.Sprint("n", i+1)}, From: seconds(from), To: seconds(to), Offset: seconds(offset)})
+		}
+		return faults
+	}
+
+	for name, tc := range map[string]struct {
+		faults []evidence.Fault
+		op     history.F
+		ended  float64
+		want   checker.Verdict
+	}{
+		"clocks that were ahead return": {clocks(5, 90, 101, 37), history.Delete, 120, checker.Valid},
+		"clocks fall behind":            {clocks(5, 101, 200, -37), history.Put, 120, checker.Valid},
+		"in time after a short step":    {clocks(5, 90, 101, 2), history.Put, 108, checker.Valid},
+		"late after a short step":       {clocks(5, 90, 101, 2), history.Put, 108.1, checker.Invalid},
+		"step before the call":          {clocks(5, 90, 99.9, 37), history.Put, 106, checker.Invalid},
+		"step when it was late already": {clocks(5, 90, 105.1, 37), history.Put, 120, checker.Invalid},
+		"step forward":                  {clocks(5, 101, 200, 37), history.Put, 106, checker.Invalid},
+		"minority of the clocks":        {clocks(2, 90, 101, 37), history.Put, 106, checker.Invalid},
+		"get":                           {clocks(5, 90, 101, 37), history.Get, 106, checker.Invalid},
+	} {
+		call := newCall("n1", tc.ended, "")
+		call.Ops[0].F = tc.op
+		call.Deadline = seconds(130)
+
+		m := New(&Recorder{}, Options{Nodes: 5, Faults: tc.faults, Views: fiveViews(nil, nil)})
+		if got := m.CheckLiveness([]*Call{call}); got.Valid != tc.want {
+			t.Errorf("%s: got %v, want %s", name, got, tc.want)
+		}
+	}
+}
+
 // A scan needs the primaries of every partition, and a get only those of its own.
 func TestLiveness_ScanNeedsAllPartitions(t *testing.T) {
 	views := fiveViews(nil, nil)

@@ -15,6 +15,7 @@ import (
 const (
 	missingNodes  allowance = "needed node does not respond"
 	disputedTime  allowance = "no majority of correct clocks"
+	steppedBack   allowance = "write in flight when the clocks stepped back"
 	sharedHost    allowance = "processes on a shared host"
 	unknownWinner allowance = "unknown winner"
 
@@ -29,6 +30,7 @@ func exemptionCitations() map[allowance]string {
 	return map[allowance]string{
 		missingNodes:  "once the nodes that it needs respond within 100 ms",
 		disputedTime:  "unless a majority of the clocks outvotes it",
+		steppedBack:   "A write that has failed over can time out",
 		sharedHost:    "while one node is starved of CPU",
 		unknownWinner: "with `write_conflict` that its outcome is unknown",
 		needsRetry:    "A single attempt can fail",

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -92,9 +93,25 @@ func (m *Model) findWindow(call *Call) (since time.Duration, exemption allowance
 				exemption = m.findMissingNodes(attempt{Request: window, op: o})
 			}
 		}
+		if exemption == "" && m.awaitsClocks(call, window) {
+			exemption = steppedBack
+		}
 		if exemption == "" {
 			return since, ""
 		}
 	}
 	return call.Began, exemption
+}
+
+// awaitsClocks reports whether a write may have spent part of a window waiting for the cluster time to make up for a step
+// back. A write that has failed over is acknowledged only after the deadline of its first copy, which is in cluster time.
+// A call that begins after the step has no such deadline.
+func (m *Model) awaitsClocks(call *Call, window Request) bool {
+	delaysWindow := func(step time.Duration) bool {
+		back := m.clusterOffset(step-1) - m.clusterOffset(step)
+		return back > 0 && call.Began <= step && step <= window.Ended && window.Began < step+back
+	}
+	return call.Ops[0].F != history.Get && slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
+		return f.Offset != 0 && (delaysWindow(f.From) || delaysWindow(f.To))
+	})
 }
