@@ -25,7 +25,7 @@ import (
 func (h *Handoff) pickRecipients(hint *storage.Hint, primaries []ring.NodeID) []ring.NodeID {
 	var recipients []ring.NodeID
 	targetDown := false
-	for _, id := range resolveTargets(hint, primaries) {
+	for _, id := range ResolveTargets(hint, primaries) {
 		switch {
 		case id == h.opts.Store.NodeID() || slices.Contains(hint.Noted, id):
 		case h.opts.Cluster.Up(id):
@@ -65,9 +65,9 @@ func writeReplicas(e ring.Entry) []ring.NodeID {
 	return slices.Concat(e.Serving, second)
 }
 
-// resolveTargets returns a hint's targets in the current layout. If the hint names no target, or one that is no longer
+// ResolveTargets returns a hint's targets in the current layout. If the hint names no target, or one that is no longer
 // a replica, all current primaries are targets.
-func resolveTargets(hint *storage.Hint, primaries []ring.NodeID) []ring.NodeID {
+func ResolveTargets(hint *storage.Hint, primaries []ring.NodeID) []ring.NodeID {
 	if len(hint.Targets) == 0 {
 		return primaries
 	}
@@ -300,7 +300,7 @@ func (h *Handoff) canDelete(hint *storage.Hint, primaries []ring.NodeID) bool {
 		return slices.Contains(hint.Noted, id) || (id == h.opts.Store.NodeID() && hint.Object == nil)
 	}
 
-	targets := resolveTargets(hint, primaries)
+	targets := ResolveTargets(hint, primaries)
 	if !slices.ContainsFunc(targets, func(id ring.NodeID) bool { return !hasCopy(id) }) {
 		return true
 	}
