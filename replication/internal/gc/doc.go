@@ -155,6 +155,6 @@
 // # Tests
 //
 // round_test.go and epoch_checks_test.go check the steps of a round. trim_test.go and lifetimes_test.go run trims, folds and
-// expiry on whole nodes, and the search of lifetimes in package write checks the decisions of task.go in every short
+// expiry on whole nodes, and lifetime_search_test.go in package write checks the decisions of task.go in every short
 // schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
 package gc
