@@ -42,7 +42,7 @@ func (a *app) overlayCommand() *cobra.Command {
 one CPU, a seed of package lab also determines the order of goroutines. Run it in your
 module, because the file fits only the toolchain that the module selects.
 
-The file is kept in your cache directory, and the toolchain is not modified. The first
+The file is kept below "go env GOCACHE", and the toolchain is not modified. The first
 build with it recompiles every package. Use it only for tests.`,
 		Example: `  go mod edit -tool github.com/hengedb/henge/cmd/jepsen && go mod tidy
   go test -cpu 1 -overlay "$(go tool jepsen overlay)"`,

@@ -110,9 +110,13 @@ func TestReplay_ResolvesArgument(t *testing.T) {
 	}
 }
 
-// In a module that does not even require Henge, the command prints only a path in the user's cache, and always the same.
+// In a module that does not even require Henge, the command prints only a path in the build cache, and always the same.
+// It needs no home directory, and GOFLAGS does not confuse it.
 func TestOverlay_OutsideCheckout(t *testing.T) {
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	cache := t.TempDir()
+	for name, value := range map[string]string{"GOCACHE": cache, "GOFLAGS": "-json", "HOME": "", "XDG_CACHE_HOME": ""} {
+		t.Setenv(name, value)
+	}
 	t.Chdir(t.TempDir())
 	must.Do(t, os.WriteFile("go.mod", []byte("module example.com/shop\n"), 0o600))
 
@@ -120,7 +124,7 @@ func TestOverlay_OutsideCheckout(t *testing.T) {
 	if strings.Contains(stderr, "is in the module cache") {
 		t.Skipf("skipped: %s", stderr)
 	}
-	if code != exitOK || !strings.HasPrefix(out, must.Get(os.UserCacheDir())(t)) {
+	if code != exitOK || !strings.HasPrefix(out, cache) {
 		t.Fatalf("code %d\n%s%s", code, out, stderr)
 	}
 	must.Get(os.Stat(strings.TrimSuffix(out, "\n")))(t)

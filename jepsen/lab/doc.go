@@ -70,10 +70,10 @@
 //	go mod edit -tool github.com/hengedb/henge/cmd/jepsen && go mod tidy
 //	go test -cpu 1 -overlay "$(go tool jepsen overlay)"
 //
-// The first such build recompiles every package. A seed replays only with the same source and Go release, and without
-// -race and t.Parallel. Your program must keep no state from one seed to the next. If it draws keys from crypto/rand,
-// as UUIDs are drawn, begin each seed with [testing/cryptotest.SetGlobalRandom]. The [fault tests' README] has the
-// measured rates.
+// The first such build recompiles every package. A seed replays only with the same source, Go release and
+// architecture, and without -race and t.Parallel. Your program must keep no state from one seed to the next. If it draws
+// keys from crypto/rand, as UUIDs are drawn, begin each seed with [testing/cryptotest.SetGlobalRandom]. The
+// [fault tests' README] has the measured rates.
 //
 // # Fault model
 //

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"runtime/debug"
@@ -103,7 +104,8 @@ func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *captur
 	printed := selectFaults(faults)
 	omitted := len(faults) - len(printed)
 	build, _ := debug.ReadBuildInfo()
-	replay, isExact := replayCommand(t.Name(), capture.Overlay(), runtime.GOMAXPROCS(0), cmp.Or(build, new(debug.BuildInfo)).Settings)
+	dir, _ := os.Getwd() // without it, the command has the overlay's path
+	replay, isExact := replayCommand(t.Name(), overlayArgument(capture.Overlay(), dir), runtime.GOMAXPROCS(0), cmp.Or(build, new(debug.BuildInfo)).Settings)
 
 	var text strings.Builder
 	fmt.Fprintf(&text, "seed %d failed within %v of virtual time, with these faults:\n", l.opts.Seed, ended.Round(time.Millisecond))
@@ -134,13 +136,16 @@ const inexactReplayHint = `the replay can differ from this run; for exact replay
 (without -race; "go doc github.com/hengedb/henge/jepsen/lab" has the setup, under Determinism)
 `
 
-// replayCommand returns the command that runs only the named test, built as it is now. isExact reports whether the seed
-// has determined the order of goroutines. If not, one CPU still makes the same run more likely.
+// replayCommand returns the command that runs only the named test, built as it is now. overlay is the result of
+// overlayArgument. isExact reports whether the seed has determined the order of goroutines. If not, one CPU still makes
+// the same run more likely.
 func replayCommand(test, overlay string, cpus int, settings []debug.BuildSetting) (command string, isExact bool) {
-	words := []string{"go", "test", "-cpu", "1"}
+	command = "go test -cpu 1 "
 	if overlay != "" {
-		words = append(words, "-overlay", overlay)
+		command += "-overlay " + overlay + " "
 	}
+
+	var words []string
 	for _, s := range settings {
 		if s.Key == "-tags" || s.Key == "-race" {
 			words = append(words, s.Key+"="+s.Value)
@@ -151,7 +156,27 @@ func replayCommand(test, overlay string, cpus int, settings []debug.BuildSetting
 	isExact = overlay != "" && cpus == 1 && !slices.Contains(words, "-race=true")
 
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^") + "$"
-	return humanize.ShellCommand(append(words, "-run", pattern)...), isExact
+	return command + humanize.ShellCommand(append(words, "-run", pattern)...), isExact
+}
+
+// toolDirective matches the line of a go.mod that makes "go tool jepsen" available, alone or in a block.
+var toolDirective = regexp.MustCompile(`(?m)^\s*(tool\s+)?github\.com/hengedb/henge/cmd/jepsen\s*(//.*)?$`)
+
+// overlayArgument returns the shell word that selects the overlay at path, or "" if path is empty. If the module that
+// contains dir has the tool, the word calls that, because the path is of no use on another machine.
+func overlayArgument(path, dir string) string {
+	if path == "" {
+		return ""
+	}
+
+	module, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	switch parent := filepath.Dir(dir); {
+	case err != nil && parent != dir:
+		return overlayArgument(path, parent)
+	case toolDirective.Match(module):
+		return `"$(go tool jepsen overlay)"`
+	}
+	return humanize.ShellCommand(path)
 }
 
 // faultLog records every fault and every end of one, whether a Plan or the test itself has caused it.

@@ -114,26 +114,29 @@ var _ = flag.String("henge.overlay", %q, "the overlay with which this test was b
 `
 
 // Overlay returns the path of a file for go build -overlay, which patches the toolchain that the go command selects in
-// the directory module. The toolchain itself is not modified. The file is kept in the user's cache.
+// the directory module. The toolchain itself is not modified. The file is kept in the go command's build cache,
+// which must be writable wherever tests are built, whereas the home directory need not be.
 func Overlay(ctx context.Context, module string) (string, error) {
-	cmd := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOMODCACHE")
-	cmd.Dir = module // its go.mod selects the toolchain
+	cmd := exec.CommandContext(ctx, "go", "env", "-json", "GOROOT", "GOMODCACHE", "GOCACHE") // GOFLAGS could otherwise select the format
+	cmd.Dir = module                                                                         // its go.mod selects the toolchain
 	output, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("go env: %w", err)
 	}
 
-	root, moduleCache, _ := strings.Cut(strings.TrimSpace(string(output)), "\n")
-	if strings.HasPrefix(root, moduleCache+string(filepath.Separator)) {
-		return "", fmt.Errorf("%w: the toolchain %s is in the module cache, where Go allows no overlay; "+
-			"install that release from https://go.dev/dl, put it first in PATH, and set GOTOOLCHAIN=local", errUnsupportedToolchain, root)
+	var env struct{ GOROOT, GOMODCACHE, GOCACHE string }
+	if err := json.Unmarshal(output, &env); err != nil {
+		return "", fmt.Errorf("decode the output of go env: %w", err)
 	}
 
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", fmt.Errorf("cannot find a directory for the overlay: %w", err)
+	switch {
+	case strings.HasPrefix(env.GOROOT, env.GOMODCACHE+string(filepath.Separator)) && env.GOMODCACHE != "":
+		return "", fmt.Errorf("%w: the toolchain %s is in the module cache, where Go allows no overlay; "+
+			"install that release from https://go.dev/dl, put it first in PATH, and set GOTOOLCHAIN=local", errUnsupportedToolchain, env.GOROOT)
+	case !filepath.IsAbs(env.GOCACHE):
+		return "", fmt.Errorf("cannot find a directory for the overlay: GOCACHE is %q; set it to an absolute path", env.GOCACHE)
 	}
-	return writeOverlay(root, filepath.Join(cache, "henge"))
+	return writeOverlay(env.GOROOT, filepath.Join(env.GOCACHE, "henge"))
 }
 
 // writeOverlay writes the patched files of the toolchain in root to a subdirectory of cache, and returns the path of
