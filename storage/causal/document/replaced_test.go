@@ -13,12 +13,16 @@ import (
 type datedWriter struct {
 	t   *testing.T
 	now causal.Stamp
+
+	sharesMillisecond bool // as after an entry that is dated in the future
 }
 
 // write applies text to o, as an update or, if it does not parse as one, as a put.
 func (dw *datedWriter) write(o *causal.Object, actor causal.Actor, op byte, text string) *causal.Object {
 	dw.t.Helper()
-	dw.now = causal.StampOf(dw.now.Time()) + 1<<16
+	if !dw.sharesMillisecond {
+		dw.now = causal.StampOf(dw.now.Time()) + 1<<16
+	}
 	w := &Writer{Op: causal.OpID{1: op}, RewritesBefore: o.PinnedUntil()}
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		dw.now++
@@ -87,6 +91,22 @@ func TestReplaced_JoinOfThreeDuplicates(t *testing.T) {
 	}
 	if survivors == 0 {
 		t.Error("no duplicate has survived a removal, so the dates were never compared")
+	}
+}
+
+// Within one millisecond, the removal of a pinned entry drops its duplicate, unless that has replaced a newer write.
+func TestReplaced_ExactMarker(t *testing.T) {
+	const x = `{"set":{"f":"x"}}`
+	dw := &datedWriter{t: t, now: 1 << 16, sharesMillisecond: true}
+	base := dw.write(nil, 9, 9, `{"set":{"f":"old","keep":1}}`)
+	removed := dw.write(dw.retry(base, 1, 1, x), 1, 2, `{"drop":["f"]}`)
+	overOlder := dw.write(base, 2, 1, x)
+	overNewer := dw.write(dw.write(base, 2, 3, `{"set":{"f":"z"}}`), 2, 1, x)
+
+	for want, duplicate := range map[string]*causal.Object{`{"keep":1}`: overOlder, `{"f":"x","keep":1}`: overNewer} {
+		if got := dw.show(causal.Join(removed, duplicate), 0); got != want {
+			t.Errorf("the document is %s, want %s", got, want)
+		}
 	}
 }
 
