@@ -35,22 +35,33 @@ func TestLease_EndsBeforeReplicaSetIsDropped(t *testing.T) {
 			t.Fatal("no get used a lease in the copy phase")
 		}
 
-		// Let the other nodes finish the move as fast as they can.
-		c.SplitNetwork(p[:1], c.Except(holder))
-		must.Get(p[1].Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
-			next := state.Clone()
-			next.Version++
-			next.Change = &ring.Change{Applied: next.Version}
-			return next.Seal()
-		}))(t)
-		partition := nodetest.PartitionOf(c, key.Key)
-		for began := time.Now(); p[1].Agent.ClusterState().Entry(partition).Phase != ring.PhaseDrop; time.Sleep(time.Millisecond) {
-			if time.Since(began) > time.Second {
-				t.Fatalf("the partition has not moved: %+v", p[1].Agent.ClusterState().Entry(partition))
+		// The holder must not notice the cut, because it counts no lease of a node that is down.
+		others := c.Except(holder)
+		for _, n := range others {
+			n.Health.MarkDown(holder.Self, "gone")
+		}
+		c.Disconnect(holder, others...)
+		cut := time.Now()
+
+		// Act as a driver whose proposals take no time. The reports of two old replicas allow the drop phase.
+		enterPhase := func(phase ring.Phase, former []ring.NodeID) {
+			state := p[1].Agent.ClusterState().Clone()
+			state.Version++
+			state.Layout[nodetest.PartitionOf(c, key.Key)] = ring.Entry{Serving: copying.Next, Former: former, Phase: phase, Changed: state.Version}
+			state = must.Get(state.Seal())(t)
+			for _, n := range others {
+				must.Do(t, n.Agent.Adopt(t.Context(), state.Raw()))
 			}
 		}
+		enterPhase(ring.PhaseSwitch, copying.Serving)
+		for _, n := range p[1:] {
+			must.Get(n.Coordinator.Work.Transfer.Report(t.Context()))(t)
+		}
+		t.Logf("the old replicas have reported %v after the cut", time.Since(cut))
+		enterPhase(ring.PhaseDrop, []ring.NodeID{holder.Self})
 
 		must.Get(p[1].CoordinateHere(t, key, "new", request.WriteOptions{}))(t)
+		t.Logf("the new replicas have acknowledged a put %v after the cut", time.Since(cut))
 		if v, err := holder.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}); err == nil {
 			t.Errorf("the isolated holder returned %q from %d primaries after the put", v.Latest(), v.Answers.Primary)
 		}
