@@ -1,6 +1,7 @@
 package combined
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -110,6 +111,20 @@ func (p *planner) drawLongClockFault() {
 		p.during(in, wrong, step)
 	}
 }
+
+// stepContext returns the context in which a step runs. After a crash, a node waits for its wall clock for up to two
+// seconds, unless its deadline is near. That would delay the rest of a plan with rollouts until its faults had no length.
+func (s *simulation) stepContext(step lab.Step) context.Context {
+	if s.Enabled[withRollouts] && step.Do == lab.EndStart {
+		return nearDeadline{s.ctx}
+	}
+	return s.ctx
+}
+
+// nearDeadline always has a deadline that is near, but does not expire, because a start can meet a slow disk or a stall.
+type nearDeadline struct{ context.Context }
+
+func (nearDeadline) Deadline() (time.Time, bool) { return time.Now().Add(100 * time.Millisecond), true }
 
 // trimCounter counts the trims and folds of a run. A process's metrics end with it, so they are read before every step.
 type trimCounter struct {

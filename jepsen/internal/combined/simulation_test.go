@@ -283,7 +283,7 @@ func (s *simulation) applyPlan() error {
 		if err := s.countTrims(step); err != nil {
 			return err
 		}
-		if err := s.lab.Do(s.ctx, step); err != nil {
+		if err := s.lab.Do(s.stepContext(step), step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
 		if step.Do == lab.FaultSplit && !s.Enabled[withFlapping] && step.At <= runLength {
