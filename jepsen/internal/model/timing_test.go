@@ -30,6 +30,32 @@ func TestGrace_WrongClock(t *testing.T) {
 	}
 }
 
+// Crashes add to each other's lead only if they follow within a second, or while the clocks are stopped.
+func TestTimestamps_SuccessiveCrashes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		interval float64
+		faults   []evidence.Fault
+		want     float64
+	}{
+		"far apart":      {interval: 2, want: 105.5},
+		"in quick turn":  {interval: 0.25, want: 108.25},
+		"stopped clocks": {interval: 2, faults: clockFault(10, 20, 100), want: 130},
+	} {
+		for i := range 8 {
+			at := seconds(100 - float64(7-i)*tc.interval)
+			tc.faults = append(tc.faults, evidence.Fault{Kind: "kill", Nodes: []string{"n1"}, From: at, To: at})
+		}
+		m := New(&Recorder{}, Options{Nodes: 3, Replicas: 3, Faults: tc.faults})
+
+		put := &Operation{Node: "n1", Began: seconds(101), Ended: seconds(101)}
+		put.latestEffect = put.Ended
+		_, latest := m.findTimestamps(&keyHistory{all: []*Operation{put}}, put)
+		if got := latest.Truncate(250 * time.Millisecond); got != seconds(tc.want) {
+			t.Errorf("%s: the latest timestamp is %v, want %v", name, got, seconds(tc.want))
+		}
+	}
+}
+
 // Only a pipeline whose client has hung up may be applied after it has ended.
 func TestLatestArrival_SocketTimeout(t *testing.T) {
 	for code, wantsLater := range map[string]bool{CodeSocketTimeout: true, "internal": false} {
