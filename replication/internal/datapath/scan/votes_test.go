@@ -69,7 +69,12 @@ func catchUp(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node) {
 	c.SplitNetwork(p[:1], p[1:])
 	putVotedKeys(t, p[1], votedValue)
 	c.HealAround(p[0], p[1:]...)
+	repairVotedKeys(t, p)
+}
 
+// repairVotedKeys gives p[0] the keys of p[1] that it lacks.
+func repairVotedKeys(t *testing.T, p []*nodetest.Node) {
+	t.Helper()
 	for i := range votedKeys {
 		key := storage.Key{Bucket: "b", Key: fmt.Sprint(i)}
 		must.Get(p[0].Replica.JoinLocal(t.Context(), key, must.Get(p[1].Store.Read(t.Context(), key))(t), storage.KindRepair))(t)
@@ -155,6 +160,7 @@ func TestScanVotes_StalledDisk(t *testing.T) {
 	withIndexedRegisters(t, func(t *testing.T, c *nodetest.Cluster, p []*nodetest.Node, disks []*nodetest.DelayedDisk) {
 		disks[0].SetDelay(10 * time.Second)
 		putVotedKeys(t, p[1], votedValue)
+		repairVotedKeys(t, p) // the stalled node can miss a put altogether, and the row of that key would need a get
 		blockGets(c)
 
 		for _, n := range p {
