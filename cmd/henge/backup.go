@@ -62,7 +62,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	durationVar(flags, &f.every, "every", 0, "repeat the backup at this interval until interrupted")
 	durationVar(flags, &f.options.Keep, "keep", 0, "delete the selected buckets' restore points that are older than this, such as 30d (default: keep all)")
 	flags.BoolVar(&f.options.ConfirmKeep, "yes", false, "apply --keep even if it is less than a tenth of the previous one")
-	flags.BoolVar(&f.options.ExtendChain, "extend-chain", false, "stay incremental even if the incremental backups have outgrown the full one")
+	flags.BoolVar(&f.options.ExtendChain, "extend-chain", false, "stay incremental even if the incremental backups have outgrown the full one, or that is older than --keep")
 	flags.BoolVar(&f.options.Full, "full", false, "start a new chain with a full backup, even if nothing has changed")
 	flags.BoolVar(&f.options.Force, "force", false, "allow a directory that holds backups of another cluster")
 	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes (default: at least a majority)")

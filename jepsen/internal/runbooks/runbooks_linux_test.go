@@ -19,7 +19,7 @@ import (
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "ef145f12" // 0.10.0
+	previousCommit = "3b09819a" // 0.11.0
 	previousLevel  = 9
 )
 
