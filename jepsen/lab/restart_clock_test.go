@@ -44,7 +44,9 @@ func (w keyWriter) addDatedLine(name string) error {
 	return w.merge(henge.Set("lines/"+name, 1), henge.Set("updated", name))
 }
 
-func (w keyWriter) checkOut() error { return w.merge(henge.Drop("lines"), henge.Set("updated", "paid")) }
+func (w keyWriter) checkOut() error {
+	return w.merge(henge.Drop("lines"), henge.Set("updated", "paid"))
+}
 
 // readAll returns the values that the replicas have together.
 func (w keyWriter) readAll(t *testing.T) (values []string) {
