@@ -98,7 +98,7 @@ func TestRestore_AdviceKeepsClusterClosed(t *testing.T) {
 	wantContains(t, "settings", s.run(exit.OK, "henge settings show -o json").out, `"transfer_mibps":7`, `"plain_peers":false`, `"anonymous":"none"`)
 
 	plainURL := strings.Replace(c.Nodes()[0].URL, "https:", "http:", 1)
-	response := must.Get(http.DefaultClient.Do(must.Get(http.NewRequest(http.MethodDelete, plainURL+"/v1/buckets/users", nil))(t)))(t)
+	response := must.Get(http.DefaultClient.Do(must.Get(http.NewRequest(http.MethodDelete, plainURL+"/v1/buckets/users", nil))(t)))(t) //nolint:bodyclose // closed below
 	must.Do(t, response.Body.Close())
 	if response.StatusCode != http.StatusBadRequest {
 		t.Errorf("a drop without TLS and without a token got %s", response.Status)

@@ -172,7 +172,7 @@ func (k *liveKey) sendRedis(ctx context.Context, command string) (int64, error) 
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close()
+	defer conn.Close() //nolint:errcheck // the replies have been read
 
 	if _, err := fmt.Fprintf(conn, "%s\r\n", command); err != nil {
 		return 0, err

@@ -55,7 +55,7 @@ func TestLease_EndsBeforeReplicaSetIsDropped(t *testing.T) {
 		}
 		enterPhase(ring.PhaseSwitch, copying.Serving)
 		for _, n := range p[1:] {
-			must.Get(n.Coordinator.Work.Transfer.Report(t.Context()))(t)
+			must.Get(n.Work.Transfer.Report(t.Context()))(t)
 		}
 		t.Logf("the old replicas have reported %v after the cut", time.Since(cut))
 		enterPhase(ring.PhaseDrop, []ring.NodeID{holder.Self})
