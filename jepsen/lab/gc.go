@@ -9,6 +9,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // Forget sets the pace of garbage collection and anti-entropy. The zero value uses the production defaults, under which
@@ -86,14 +87,27 @@ var backgroundWorkMetrics = []string{
 }
 
 // ComeToRest waits up to ten minutes for all members to finish their background work, and returns the work that
-// remains. It sends only status requests.
+// remains. A key that has had a retried write cannot be pruned for 16 minutes, so if only pruning remains, it waits that
+// much longer. It sends only status requests.
 func (l *Lab) ComeToRest(ctx context.Context) []checker.Work {
 	for began := time.Now(); ; {
 		left, done := l.pendingWork(ctx)
-		if (done && l.isLayoutStable()) || time.Since(began) > quiesceTimeout || !sleep(ctx, time.Second) {
+		timeout := quiesceTimeout
+		interval := time.Second
+		if !done && !slices.ContainsFunc(left, hasWorkBesidesPruning) {
+			timeout += causal.PinHorizon
+			interval = max(interval, time.Since(began)/20) // a poll costs more than a second of an idle cluster
+		}
+
+		if (done && l.isLayoutStable()) || time.Since(began) > timeout || !sleep(ctx, interval) {
 			return left
 		}
 	}
+}
+
+func hasWorkBesidesPruning(w checker.Work) bool {
+	w.Wide = 0
+	return !w.Done()
 }
 
 func (l *Lab) pendingWork(ctx context.Context) (left []checker.Work, done bool) {
