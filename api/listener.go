@@ -17,6 +17,7 @@ import (
 	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/fdlimit"
 	"github.com/hengedb/henge/internal/rawio"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -94,7 +95,7 @@ func connLimitFor(files int) int {
 // NewServer returns a server for h with timeouts and a connection limit, which net/http does not set by default. Errors
 // from net/http go to log. The caller must call Serve, then Close, then Wait.
 func NewServer(h http.Handler, log *slog.Logger) *Front {
-	f := &Front{slots: make(chan struct{}, connLimitFor(openFileLimit())), idle: &idleConns{}, waitOnce: &sync.Once{}, tlsRequiredReply: httpsRequiredResponse}
+	f := &Front{slots: make(chan struct{}, connLimitFor(fdlimit.Get())), idle: &idleConns{}, waitOnce: &sync.Once{}, tlsRequiredReply: httpsRequiredResponse}
 	f.feeds = &streamLimiter{kind: "change feeds", divisor: 2}
 	f.listings = &streamLimiter{kind: "key listings", divisor: 4}
 	f.drain = &drainContext{}

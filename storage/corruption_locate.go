@@ -404,7 +404,7 @@ func (rp *Repair) repairFilter(ctx context.Context, t liveTable) error {
 	if err := rp.commits.submit(b, func() {}, func() {}).Wait(ctx); err != nil {
 		return err
 	}
-	if err := rp.db.pebble.Compact(ctx, t.first, end, false); err != nil {
+	if err := rp.db.compact(ctx, t.first, end); err != nil {
 		return fmt.Errorf("rewrite Bloom filter of %s: %w", t.name, err)
 	}
 	return nil

@@ -21,7 +21,15 @@ type database struct {
 	bloom      bloomHeuristic
 	loads      loadLimiter
 
-	rangeDeletes atomic.Int64 // calls of deleteRange since flushRangeDeletes last started a flush
+	rangeDeletes      atomic.Int64 // calls of deleteRange since flushRangeDeletes last started a flush
+	manualCompactions atomic.Int32 // calls of compact in flight
+}
+
+// compact runs a manual compaction of the keys [start, end], which need not wait for an automatic one to end.
+func (d *database) compact(ctx context.Context, start, end []byte) error {
+	d.manualCompactions.Add(1)
+	defer d.manualCompactions.Add(-1)
+	return d.pebble.Compact(ctx, start, end, false)
 }
 
 // get returns a copy of the value of key, or nil if there is none.

@@ -62,7 +62,7 @@ func (e *engine) openDir() (err error) {
 	}
 	e.dir = e.directory.Path
 	e.space, err = disk.NewSpace(e.directory, disk.SpaceOptions{
-		Low: e.opts.LowWater, Full: e.opts.FullWater, Usage: e.opts.Space, Ballast: e.opts.BallastBytes,
+		Low: e.opts.LowWater, Full: e.opts.FullWater, MemTableBytes: e.opts.MemTableBytes, Usage: e.opts.Space, Ballast: e.opts.BallastBytes,
 	}, e.log, e.opts.Clock)
 	return err
 }

@@ -24,6 +24,9 @@ const (
 	// shortOfSpaceBytes is the free space below which a single compaction, which can write ten of the largest sstables
 	// before it deletes any, may fill the disk.
 	shortOfSpaceBytes = 1 << 30
+	// shortOfSpaceMemTables is the same in memtables, if that is more. A compaction out of L0 can rewrite all of L0 and Lbase,
+	// which hold six each, and must not cross the low watermark of five while two more are flushed.
+	shortOfSpaceMemTables = 20
 	// One compaction by Reclaim covers 1/reclaimStepDivisor of the free space, but at least reclaimStepMemTables
 	// memtables of at most the default size.
 	reclaimStepDivisor, reclaimStepMemTables = 8, 4
@@ -117,7 +120,8 @@ func (ps *Partitions) IsShortOfSpace() bool { return ps.engine.isShortOfSpace() 
 
 func (e *engine) isShortOfSpace() bool {
 	st := e.space.State()
-	return st.Level != disk.SpaceOK || st.Known && st.Free < shortOfSpaceBytes
+	needed := max(shortOfSpaceBytes, shortOfSpaceMemTables*uint64(e.opts.MemTableBytes))
+	return st.Level != disk.SpaceOK || st.Known && st.Free < needed
 }
 
 // splitIfShortOfSpace is a pebble.SpanPolicyFunc that ends each sstable at the next boundary of a section or a ring slice,
@@ -231,7 +235,7 @@ func (ps *Partitions) compactRange(ctx context.Context, section keySection, from
 			}
 		}
 	}
-	return ps.db.pebble.Compact(ctx, lower, upper, false)
+	return ps.db.compact(ctx, lower, upper)
 }
 
 // flush writes the memtables to sstables. Unlike pebble.DB.Flush, it returns if ctx ends or the disk fails.

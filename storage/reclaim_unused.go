@@ -71,5 +71,5 @@ func (ps *Partitions) rewriteTable(ctx context.Context, smallest []byte) error {
 		return err
 	}
 
-	return ps.db.pebble.Compact(ctx, absent, successor(absent), false)
+	return ps.db.compact(ctx, absent, successor(absent))
 }

@@ -26,8 +26,8 @@ const (
 	spaceTimeout = 4 * time.Minute
 )
 
-// smallDisks is a cluster whose nodes each have a small file system of their own.
-type smallDisks struct {
+// ownDisks is a cluster in which nodes have file systems of their own.
+type ownDisks struct {
 	*cluster.Cluster
 	client *client.Client
 	dirs   []string
@@ -35,11 +35,11 @@ type smallDisks struct {
 	isLong bool  // HENGE_SPACE_MIB has set the size, which selects the long form of the cache drill
 }
 
-func startOnSmallDisks(t *testing.T, nodes int) *smallDisks {
+func startOnSmallDisks(t *testing.T, nodes int) *ownDisks {
 	t.Helper()
 	must.SkipUnlessLong(t)
 	t.Parallel()
-	root, d := t.TempDir(), &smallDisks{size: 32 << 20}
+	root, d := t.TempDir(), &ownDisks{size: 32 << 20}
 	if mib := os.Getenv("HENGE_SPACE_MIB"); mib != "" {
 		d.size, d.isLong = must.Get(strconv.ParseInt(mib, 10, 32))(t)<<20, true
 	}
@@ -52,15 +52,22 @@ func startOnSmallDisks(t *testing.T, nodes int) *smallDisks {
 		t.Cleanup(func() { must.Do(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 		d.dirs = append(d.dirs, dir)
 	}
-	d.Cluster = cluster.Run(t, cluster.Options{Binary: cluster.Built(t), Dir: root, Nodes: nodes, Room: 1})
-	d.client = must.Get(d.Nodes()[0].Client(client.Options{Timeout: time.Minute}))(t)
-	t.Cleanup(func() { must.Do(t, d.client.Close()) })
-	must.Get(d.client.SetSettings(t.Context(), client.SettingsChange{TimeoutMillis: new(int64(30_000))}))(t)
+	d.start(t, cluster.Options{Dir: root, Nodes: nodes, Room: 1})
 	return d
 }
 
+// start starts the nodes, and connects the client to the first.
+func (d *ownDisks) start(t *testing.T, o cluster.Options) {
+	t.Helper()
+	o.Binary = cluster.Built(t)
+	d.Cluster = cluster.Run(t, o)
+	d.client = must.Get(d.Nodes()[0].Client(client.Options{Timeout: time.Minute}))(t)
+	t.Cleanup(func() { must.Do(t, d.client.Close()) })
+	must.Get(d.client.SetSettings(t.Context(), client.SettingsChange{TimeoutMillis: new(int64(30_000))}))(t)
+}
+
 // free returns the free bytes of node i's disk.
-func (d *smallDisks) free(t *testing.T, i int) int64 {
+func (d *ownDisks) free(t *testing.T, i int) int64 {
 	t.Helper()
 	var fs syscall.Statfs_t
 	must.Do(t, syscall.Statfs(d.dirs[i], &fs))
@@ -68,7 +75,7 @@ func (d *smallDisks) free(t *testing.T, i int) int64 {
 }
 
 // put writes an incompressible value.
-func (d *smallDisks) put(t *testing.T, bucket string, key int, o request.WriteOptions) error {
+func (d *ownDisks) put(t *testing.T, bucket string, key int, o request.WriteOptions) error {
 	t.Helper()
 	value := make([]byte, spaceValueBytes)
 	var seed [32]byte
@@ -83,7 +90,7 @@ func isKept(key int) bool { return key%3 == 0 }
 
 // fill writes the keys from 0 up, until puts are rejected and henge status prints the given advice. It returns their
 // number. Only those in the bucket "old" get the TTL.
-func (d *smallDisks) fill(t *testing.T, ttl time.Duration, advice string) (keys int) {
+func (d *ownDisks) fill(t *testing.T, ttl time.Duration, advice string) (keys int) {
 	t.Helper()
 	once := *d // without retries, each of which would back off for a second
 	once.client = must.Get(d.Nodes()[0].Client(client.Options{Timeout: time.Minute, Attempts: 1}))(t)
@@ -113,7 +120,7 @@ func (d *smallDisks) fill(t *testing.T, ttl time.Duration, advice string) (keys 
 
 // checkFreed calls act, and checks that every disk then regains 90% of the bytes in the bucket "old" without further
 // writes, that puts succeed again, and that the bucket "keep" is complete.
-func (d *smallDisks) checkFreed(t *testing.T, keys int, act func()) {
+func (d *ownDisks) checkFreed(t *testing.T, keys int, act func()) {
 	t.Helper()
 	var before []int64
 	for i := range d.dirs {

@@ -46,10 +46,15 @@ const (
 
 // Defaults for SpaceOptions.
 const (
-	// DefaultLowWater is the free space below which client puts are rejected. It suffices to compact the largest sstables.
+	// DefaultLowWater is the free space below which client puts are rejected, unless the memtables are large. It suffices to
+	// compact the largest sstables.
 	DefaultLowWater = 256 << 20
-	// DefaultFullWater is the free space below which the disk counts as full. It suffices for the WAL and for flushing every memtable.
+	// DefaultFullWater is the free space below which the disk counts as full, unless the memtables are large.
 	DefaultFullWater = 64 << 20
+	// The default watermarks are at least this many memtables. A write goes to a WAL file that already has its space, so the
+	// free space falls only later, by a whole flush. A full disk must have room for the flushes of both memtables, and for the
+	// compaction that frees the space of deleted values. Pebble keeps no reserve, and retries a failed flush forever.
+	lowWaterMemTables, fullWaterMemTables = 5, 3
 	// DefaultBallast is enough for one more WAL file on a full disk.
 	DefaultBallast = 16 << 20
 	// The default low watermark is at most 1/lowWaterDivisor of the disk, and the default ballast 1/ballastDivisor. That
@@ -60,11 +65,13 @@ const (
 // SpaceOptions configures a Space.
 type SpaceOptions struct {
 	// Low is the number of free bytes below which the level is SpaceLow. The default is DefaultLowWater or 10% of the
-	// disk, whichever is less.
+	// disk, whichever is less, but at least five memtables.
 	Low uint64
 	// Full is the number of free bytes below which the level is SpaceFull. The default is a quarter of Low or
-	// DefaultFullWater, whichever is less.
+	// DefaultFullWater, whichever is less, but at least three memtables or three fifths of Low, whichever is less.
 	Full uint64
+	// MemTableBytes is the configured size of a memtable, before MemTableLimit applies.
+	MemTableBytes int64
 	// Usage returns the free and total bytes of the disk that holds dir. If nil, the file system is queried.
 	Usage func(dir string) (free, total uint64, err error)
 	// Ballast is the size of the ballast file. The default is DefaultBallast, or less on a small disk, if Usage is nil,
@@ -130,16 +137,27 @@ func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*
 // State returns the result of the latest free space check.
 func (s *Space) State() SpaceState { return *s.state.Load() }
 
+// MemTableLimit returns the largest memtable that suits a disk of the given size. WAL files, L0 and Lbase are all sized in
+// memtables, and with 16 MiB each they would take half of a 400 MiB disk.
+func MemTableLimit(diskBytes uint64) int64 {
+	const minDiskMemTables = 128
+	return int64(diskBytes / minDiskMemTables)
+}
+
 // classify compares the free space with the watermarks.
 func (s *Space) classify(free, total uint64) *SpaceState {
 	st := &SpaceState{Known: true, Free: free, Total: total, Low: s.opts.Low, Full: s.opts.Full}
+	memTable := uint64(min(s.opts.MemTableBytes, MemTableLimit(total)))
 	if st.Low == 0 {
 		st.Low = min(DefaultLowWater, total/lowWaterDivisor)
-		st.Low = max(st.Low, st.Full)
+		st.Low = max(st.Low, lowWaterMemTables*memTable, st.Full)
 	}
 	if st.Full == 0 {
-		st.Full = min(DefaultFullWater, st.Low/4)
+		// An explicit low watermark may leave less room than the memtables need.
+		flushRoom := fullWaterMemTables * min(memTable, st.Low/lowWaterMemTables)
+		st.Full = max(min(DefaultFullWater, st.Low/4), flushRoom)
 	}
+
 	switch {
 	case free < st.Full:
 		st.Level = SpaceFull

@@ -51,6 +51,12 @@ func TestSpace_DefaultWatermarks(t *testing.T) {
 		"explicit watermarks":     {SpaceOptions{Low: 1000, Full: 10}, 1 << 30, 1000, 10},
 		"only the full watermark": {SpaceOptions{Full: 1 << 29}, 1 << 30, 1 << 29, 1 << 29},
 		"only the low watermark":  {SpaceOptions{Low: 1000}, 1 << 30, 1000, 250},
+
+		"default memtables":                {SpaceOptions{MemTableBytes: 21 << 20}, 1 << 40, DefaultLowWater, DefaultFullWater},
+		"large memtables":                  {SpaceOptions{MemTableBytes: 128 << 20}, 1 << 40, 640 << 20, 384 << 20},
+		"large memtables on a small disk":  {SpaceOptions{MemTableBytes: 128 << 20}, 1 << 30, 1 << 30 / 10, 1 << 30 / 40},
+		"large memtables, explicit values": {SpaceOptions{Low: 1000, Full: 10, MemTableBytes: 128 << 20}, 1 << 40, 1000, 10},
+		"large memtables, explicit low":    {SpaceOptions{Low: 500 << 20, MemTableBytes: 128 << 20}, 1 << 40, 500 << 20, 300 << 20},
 	} {
 		w := &Space{opts: test.o}
 		if st := w.classify(test.total, test.total); st.Low != test.wantLow || st.Full != test.wantFu || st.Level != SpaceOK {
