@@ -180,7 +180,7 @@ func (op *Operator) withTimeout(ctx context.Context, timeout time.Duration) (con
 // editTimeout bounds an edit of the cluster state. It is long enough for several competing edits to be decided.
 const editTimeout = 5 * time.Second
 
-// broadcastWaitTimeout bounds the wait for the other members to adopt a decided edit. A healthy member needs only
+// broadcastWaitTimeout bounds the wait for a minority of the members to adopt a decided edit. A healthy member needs only
 // milliseconds.
 const broadcastWaitTimeout = 250 * time.Millisecond
 
@@ -228,6 +228,9 @@ func (op *Operator) proposeEdit(ctx context.Context, edit consensus.Edit) (*ring
 		broadcastCtx, cancel := op.withTimeout(ctx, broadcastWaitTimeout)
 		defer cancel()
 		op.opts.Agent.WaitForBroadcast(broadcastCtx)
+
+		// A node rejects a request for a new bucket unless a majority read reveals that its state is stale.
+		op.opts.Agent.WaitForMajority(ctx)
 	}
 
 	if errors.Is(err, consensus.ErrConflict) || errors.Is(err, consensus.ErrNoState) || errors.Is(err, consensus.ErrNotMember) {

@@ -313,18 +313,26 @@ type broadcaster struct {
 	mu   sync.Mutex // guards the fields below
 	stop context.CancelFunc
 	done chan struct{} // closed once every member has responded or failed; nil before the first broadcast
+	// atMajority is closed once a majority of the members have the state, or else with done.
+	atMajority chan struct{}
 }
 
 // WaitForBroadcast waits until the broadcast of this node's latest decision has finished, so that every reachable
 // member has it, or until ctx is done.
-func (a *Agent) WaitForBroadcast(ctx context.Context) {
-	for last := a.broadcaster.lastDone(); last != nil && ctx.Err() == nil && a.ctx.Err() == nil; {
+func (a *Agent) WaitForBroadcast(ctx context.Context) { a.awaitLatest(ctx, &a.broadcaster.done) }
+
+// WaitForMajority is like WaitForBroadcast, but returns as soon as a majority of the members have the decision.
+func (a *Agent) WaitForMajority(ctx context.Context) { a.awaitLatest(ctx, &a.broadcaster.atMajority) }
+
+// awaitLatest waits until the given channel of the broadcaster is closed for the latest broadcast.
+func (a *Agent) awaitLatest(ctx context.Context, field *chan struct{}) {
+	for last := a.broadcaster.load(field); last != nil && ctx.Err() == nil && a.ctx.Err() == nil; {
 		select {
 		case <-last:
 		case <-ctx.Done():
 		case <-a.ctx.Done():
 		}
-		now := a.broadcaster.lastDone()
+		now := a.broadcaster.load(field)
 		if now == last {
 			return
 		}
@@ -332,10 +340,10 @@ func (a *Agent) WaitForBroadcast(ctx context.Context) {
 	}
 }
 
-func (b *broadcaster) lastDone() chan struct{} {
+func (b *broadcaster) load(field *chan struct{}) chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.done
+	return *field
 }
 
 // broadcastDecision sends a decided state to all other members in the background, if possible as a delta from the
@@ -352,9 +360,10 @@ func (a *Agent) broadcastDecision(base ring.Name, state *ring.State) {
 	if a.broadcaster.stop != nil {
 		a.broadcaster.stop()
 	}
-	done := make(chan struct{})
+	done, atMajority := make(chan struct{}), make(chan struct{})
 	a.broadcaster.stop = stop
 	a.broadcaster.done = done
+	a.broadcaster.atMajority = atMajority
 	a.broadcaster.mu.Unlock()
 
 	// A few senders share the queue of members, and the last one to finish closes done.
@@ -366,26 +375,32 @@ func (a *Agent) broadcastDecision(base ring.Name, state *ring.State) {
 	}
 	close(members)
 
-	var senders atomic.Int64
+	var senders, recipients atomic.Int64
+	closeAtMajority := sync.OnceFunc(func() { close(atMajority) })
 	senders.Store(int64(min(maxBroadcastConcurrency, len(members))))
 	if senders.Load() == 0 {
+		closeAtMajority()
 		close(done)
 	}
 	for range senders.Load() {
 		a.spawn(func() {
 			for id := range members {
-				a.sendDecision(ctx, id, body)
+				if a.sendDecision(ctx, id, body) && recipients.Add(1) >= int64(len(state.Members)/2) {
+					closeAtMajority()
+				}
 			}
 			if senders.Add(-1) == 0 {
+				closeAtMajority()
 				close(done)
 			}
 		})
 	}
 }
 
-func (a *Agent) sendDecision(ctx context.Context, id ring.NodeID, body []byte) {
+// sendDecision reports whether the member has adopted the decided cluster state.
+func (a *Agent) sendDecision(ctx context.Context, id ring.NodeID, body []byte) bool {
 	if ctx.Err() != nil {
-		return
+		return false
 	}
 	ctx, cancel := clock.WithTimeout(ctx, a.opts.Clock, broadcastTimeout)
 	defer cancel()
@@ -396,4 +411,5 @@ func (a *Agent) sendDecision(ctx context.Context, id ring.NodeID, body []byte) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		a.opts.Logger.Debug("cannot send new cluster state to member", slog.String("member", id.String()), slog.Any("error", err))
 	}
+	return err == nil
 }

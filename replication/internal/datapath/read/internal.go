@@ -3,6 +3,7 @@ package read
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -136,9 +137,34 @@ func (rp *Path) ProbeBucket(ctx context.Context, key storage.Key, timeout time.D
 		return false, err
 	}
 
-	_, err = rp.readStrict(ctx, q)
+	res, err := rp.readStrict(ctx, q)
 	if errors.Is(err, request.ErrQuorum) {
 		return false, placement.NoReplicaError(key, "a node that does not know the bucket")
 	}
-	return q.Bucket.Generation != 0, err
+	if err != nil || q.Bucket.Generation != 0 {
+		return q.Bucket.Generation != 0, err
+	}
+
+	// A replica's response reveals the bucket only if the key exists.
+	return rp.pullFromResponders(ctx, q, res)
+}
+
+// pullFromResponders fetches the cluster states of the replicas that have responded to a read, and reports whether its bucket
+// is then known.
+func (rp *Path) pullFromResponders(ctx context.Context, q *Request, res *readResult) (exists bool, err error) {
+	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
+	defer cancel()
+
+	for _, replica := range rp.summarizeResponses(q, res).Replicas {
+		hasResponded := replica.Result == request.ResultOK || replica.Result == request.ResultSame
+		if !hasResponded || replica.Node == rp.Self {
+			continue
+		}
+		if err := rp.Agent.Pull(ctx, replica.Node); err != nil {
+			return false, fmt.Errorf("%w: cannot fetch the cluster state of %s, which may have bucket %q: %w", request.ErrNotReady, replica.Name, q.Key.Bucket, err)
+		}
+	}
+
+	_, exists = rp.Agent.ClusterState().Bucket(q.Key.Bucket)
+	return exists, nil
 }
