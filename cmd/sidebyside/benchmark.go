@@ -54,7 +54,7 @@ type benchmark struct {
 	points        []measurement
 	failovers     []measurement
 	goodputs      []measurement
-	blocks        []block // results of -latency and -catalogue
+	blocks        []block // results of -latency
 	growthResults []growthResult
 	idleResults   []idleResult
 }

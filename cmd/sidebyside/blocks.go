@@ -12,21 +12,16 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// This file implements the rules by which -latency and -catalogue measure on a noisy host. README.md states them.
+// This file implements the rules by which -latency measures on a noisy host. README.md states them.
 
 const (
-	// The probe of -latency is a load of puts on the floor, which exercises the disk, the loopback interface and the
-	// scheduler. That of -catalogue reads from the disk and syncs a file.
+	// The probe is a load of puts on the floor, which exercises the disk, the loopback interface and the scheduler.
 	probeRate     = 500
 	probeDuration = 2 * time.Second
-	// A probe voids its block if the p99 of its fsyncs or of its reads exceeds its limit, or if foreign processes use more
-	// than maxForeignCores. The limits are never adjusted to a run's results.
+	// A probe voids its block if its p99 exceeds maxProbeSyncP99, or if foreign processes use more than maxForeignCores. The
+	// limits are never adjusted to a run's results.
 	maxProbeSyncP99 = 5 * time.Millisecond
-	maxProbeReadP99 = 2500 * time.Microsecond
 	maxForeignCores = 0.2
-	// maxIdleNodeBytes is how much the nodes may read and write during a probe that voids its block. It allows for the
-	// small writes of an idle node, but is less than a flush or a compaction writes.
-	maxIdleNodeBytes = 256 << 10
 
 	// A cluster is idle once it uses less than maxIdleCores for idleInterval. One that is still busy after idleTimeout
 	// competes with the next slice.
@@ -48,33 +43,25 @@ type block struct {
 // slice is the result of one load on one system. Its CPU time includes the background work that followed it.
 type slice struct {
 	measurement
-	Cores        float64 `json:"cores"` // used by the nodes and the load generator during the load
-	DiskBytes    float64 `json:"disk_bytes_read_per_request"`
-	WrittenBytes uint64  `json:"written_bytes"`
-	// LateBytes is the part of WrittenBytes that the nodes wrote after the load had ended, and that therefore delayed no
-	// request.
-	LateBytes uint64               `json:"written_bytes_after_load"`
-	Latencies map[string]histogram `json:"latencies"` // by operation
+	Cores        float64              `json:"cores"` // used by the nodes and the load generator during the load
+	DiskBytes    float64              `json:"disk_bytes_read_per_request"`
+	WrittenBytes uint64               `json:"written_bytes"`
+	Latencies    map[string]histogram `json:"latencies"` // by operation
 }
 
 // probe is a measurement of the machine while all systems are idle.
 type probe struct {
 	SyncP99      float64 `json:"p99_us"`
-	ReadP99      float64 `json:"read_p99_us"` // -catalogue only
 	ForeignCores float64 `json:"foreign_cores"`
-	NodeBytes    uint64  `json:"node_bytes"` // read from and written to the disk by the nodes; -catalogue only
 }
 
-// isNoisy reports whether the probe voids its block. It never does if the nodes used the disk meanwhile, because their own
-// compactions may then have caused the delays, and the kernel's CPU time for them counts as foreign.
+// isNoisy reports whether the probe voids its block.
 func (p probe) isNoisy() bool {
-	isDiskSlow := p.SyncP99 > float64(maxProbeSyncP99.Microseconds()) || p.ReadP99 > float64(maxProbeReadP99.Microseconds())
-	return p.NodeBytes <= maxIdleNodeBytes && (isDiskSlow || p.ForeignCores > maxForeignCores)
+	return p.SyncP99 > float64(maxProbeSyncP99.Microseconds()) || p.ForeignCores > maxForeignCores
 }
 
 func (p probe) String() string {
-	return fmt.Sprintf("p99 of reads %s ms and of fsyncs %s ms, %.2f foreign cores, %d KiB of I/O by the nodes",
-		formatMillis(p.ReadP99), formatMillis(p.SyncP99), p.ForeignCores, p.NodeBytes>>10)
+	return fmt.Sprintf("p99 of %s ms, %.2f foreign cores", formatMillis(p.SyncP99), p.ForeignCores)
 }
 
 // runBlocks calls measure until b.rounds blocks are valid, with the systems in a new random order each time. It gives up
@@ -108,13 +95,13 @@ func (b *benchmark) runBlocks(chosen []system, measure func(order []system) (blo
 
 // measureBlock runs all loads on each of the given systems, and probes the machine before each system and at the end.
 // The systems' own latencies never void a block, because that would excuse a system for the stalls that it causes.
-func (b *benchmark) measureBlock(ctx context.Context, order []system, running clusterSet, runProbe func() (probe, error)) (block, error) {
+func (b *benchmark) measureBlock(ctx context.Context, order []system, running clusterSet) (block, error) {
 	var measured block
 	addProbe := func() error {
 		if !b.void {
 			return nil
 		}
-		p, err := runProbe()
+		p, err := b.probeMachine(ctx, running)
 		measured.Probes = append(measured.Probes, p)
 		measured.Void = measured.Void || p.isNoisy()
 		return err
@@ -134,39 +121,32 @@ func (b *benchmark) measureBlock(ctx context.Context, order []system, running cl
 	return measured, err
 }
 
-// probeMachine measures the latency of a probe's target, and the CPU that processes other than this one and the given nodes
-// use meanwhile.
-func (b *benchmark) probeMachine(ctx context.Context, t loadgen.Target, w loadgen.Workload, nodePIDs []int) (probe, error) {
-	ours := append([]int{os.Getpid()}, nodePIDs...)
+// probeMachine measures the latency of the floor, and the CPU that processes other than this one and the nodes use meanwhile.
+func (b *benchmark) probeMachine(ctx context.Context, running clusterSet) (probe, error) {
+	ours := append([]int{os.Getpid()}, running.nodePIDs()...)
 	before, err := readForeignCPU(ours)
 	if err != nil {
 		return probe{}, err
 	}
 
-	l := b.newLoad(w, spareClients*b.maxClients())
+	l := b.newLoad(puts, spareClients*b.maxClients())
 	l.Rate = probeRate
 	l.WarmUp = 0
 	l.Duration = probeDuration
-	r, err := loadgen.Run(ctx, t, l)
-	if err := errors.Join(err, context.Cause(ctx)); err != nil {
+	floor := newFloorClient(running[floorName].config.addr(0, clientPort))
+	r, err := loadgen.Run(ctx, floor, l)
+	if err := errors.Join(err, context.Cause(ctx), floor.Close()); err != nil {
 		return probe{}, fmt.Errorf("probe the machine: %w", err)
 	}
 
 	after, err := readForeignCPU(ours)
-	latencies := newHistograms(r)
-	return probe{
-		SyncP99:      latencies[loadgen.Put.String()].percentile(99),
-		ReadP99:      latencies[loadgen.Get.String()].percentile(99),
-		ForeignCores: (after - before) / r.Elapsed.Seconds(),
-	}, err
+	return probe{SyncP99: newHistogram(r).percentile(99), ForeignCores: (after - before) / r.Elapsed.Seconds()}, err
 }
 
 // measureSlices runs each open loop once through the system's primary client.
 func (b *benchmark) measureSlices(ctx context.Context, c *cluster) (all []slice, err error) {
-	if !b.catalogue {
-		if err := fillPageCache(c.dir); err != nil {
-			return nil, err
-		}
+	if err := fillPageCache(c.dir); err != nil {
+		return nil, err
 	}
 
 	path := c.sys.accessPaths[0]
@@ -215,16 +195,14 @@ func measureSlice(ctx context.Context, c *cluster, t target, l loadgen.Load) (sl
 		s.Cores += u.Cores
 	}
 
-	atEnd, endErr := readUsage(pids)
 	after, err := waitIdle(ctx, pids)
 	s.WrittenBytes = after.writtenBytes - before.writtenBytes
-	s.LateBytes = after.writtenBytes - atEnd.writtenBytes
 
 	// The usage also covers the warm-up, and so must the number of requests.
 	requests := l.Rate*l.WarmUp.Seconds() + float64(r.Count()+s.Failed)
 	s.CPUNodes = (after.cpuSeconds - before.cpuSeconds) * 1e6 / requests
 	s.DiskBytes = float64(after.diskBytes-before.diskBytes) / requests
-	return s, errors.Join(endErr, err)
+	return s, err
 }
 
 // waitIdle waits until the given processes are idle, and returns their usage at the start of the idle interval.

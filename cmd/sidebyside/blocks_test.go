@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,22 +10,16 @@ import (
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
-// A probe voids its block if the machine is slow or busy, but only while the nodes leave the disk alone. The limits are
-// written out, so that they cannot change unnoticed.
+// A probe voids its block if the machine is slow or busy. The limits are written out, so that they cannot change unnoticed.
 func TestProbe_IsNoisy(t *testing.T) {
 	for name, tc := range map[string]struct {
 		probe probe
 		want  bool
 	}{
-		"quiet":                            {probe{SyncP99: 1000, ReadP99: 500}, false},
-		"at every limit":                   {probe{SyncP99: 5000, ReadP99: 2500, ForeignCores: 0.2}, false},
-		"slow fsyncs":                      {probe{SyncP99: 5100}, true},
-		"slow reads":                       {probe{ReadP99: 2600}, true},
-		"another program":                  {probe{ForeignCores: 0.21}, true},
-		"slow reads beside idle nodes":     {probe{ReadP99: 2600, NodeBytes: 256 << 10}, true},
-		"slow reads beside a compaction":   {probe{ReadP99: 90_000, NodeBytes: 257 << 10}, false},
-		"slow fsyncs beside a compaction":  {probe{SyncP99: 90_000, NodeBytes: 257 << 10}, false},
-		"kernel's CPU beside a compaction": {probe{ForeignCores: 1, NodeBytes: 257 << 10}, false},
+		"quiet":           {probe{SyncP99: 1000}, false},
+		"at every limit":  {probe{SyncP99: 5000, ForeignCores: 0.2}, false},
+		"slow fsyncs":     {probe{SyncP99: 5100}, true},
+		"another program": {probe{ForeignCores: 0.21}, true},
 	} {
 		if got := tc.probe.isNoisy(); got != tc.want {
 			t.Errorf("%s: noisy is %v, want %v: %v", name, got, tc.want, tc.probe)
@@ -93,24 +86,6 @@ func TestLatencyRows_PoolValidBlocks(t *testing.T) {
 	}
 	if row.WithinTarget.Value != 98 || row.P99WithVoid != 900_000 || row.Rounds != 5 {
 		t.Errorf("%+v: want 98%% within the target in 5 blocks, and a p99 of 900 ms with the void one", row)
-	}
-}
-
-// The gets of a mix must not hide the tail of its few puts.
-func TestLatencyRows_SeparateOperations(t *testing.T) {
-	loop := openLoop{workload: reads, rate: 100}
-	s := slice{
-		measurement: measurement{System: "Henge", Load: loop.String()},
-		Latencies:   map[string]histogram{"get": {1000: 950}, "put": {2000: 45, 30_000: 5}},
-	}
-	b := benchmark{options: options{openLoops: []openLoop{loop}}, blocks: []block{{Slices: []slice{s}}}}
-
-	got := make(map[string]float64)
-	for _, row := range b.latencyRows() {
-		got[row.Op] = row.PooledP99.Value
-	}
-	if want := (map[string]float64{"get": 1000, "put": 30_000}); !maps.Equal(got, want) {
-		t.Errorf("p99s are %v, want %v", got, want)
 	}
 }
 

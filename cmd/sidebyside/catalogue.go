@@ -6,30 +6,31 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"golang.org/x/sync/errgroup"
 )
 
 // catalogueDefaults replace the defaults of other flags when -catalogue is set. With -keys 0, -multiple decides the number
 // of keys.
-var catalogueDefaults = []string{"-systems", hengeCommand, "-keys", "0", "-size", "10240", "-seconds", "8", "-warm-up", "0.25", "-rounds", "10", "-void"}
+var catalogueDefaults = []string{"-systems", hengeCommand, "-keys", "0", "-size", "10240", "-seconds", "300", "-warm-up", "0"}
 
 const (
 	catalogueMemoryMiB = 192 // the least that "henge serve" accepts
 	// catalogueUtilization is the rate of an open loop, as a fraction of the capacity.
 	catalogueUtilization = 1.0 / 3
+	// capacityShare is the duration of a closed loop, as a fraction of that of an open loop. The default of 90 s is long
+	// enough for the compaction backlog to become level. A shorter loop defers its compactions, and so overstates the capacity.
+	capacityShare = 0.3
 	// evictionInterval is short enough that the page cache holds only a few percent of the data.
 	evictionInterval = time.Second
-	// probeReadBytes is a value of 10 KiB, rounded up to whole pages.
-	probeReadBytes = 12 << 10
 )
 
 // figure is one result of -catalogue, other than a latency.
@@ -42,41 +43,52 @@ type figure struct {
 // catalogueRun measures Henge clusters whose data exceeds their memory.
 type catalogueRun struct {
 	*benchmark
-	dataDir string
-	running clusterSet
-	figures []figure
+	clusters  []*cluster
+	figures   []figure
+	sustained []sustainedLoad
 }
 
-// measureCatalogue stores every key in each of the chosen systems, measures their latency in interleaved blocks, and then
+// measureCatalogue stores every key in each of the chosen systems, measures their capacity and latency in turn, and then
 // overwrites every key. It writes the results that it has even after a failure.
 func (b *benchmark) measureCatalogue(ctx context.Context, chosen []system) (err error) {
-	m := &catalogueRun{benchmark: b, dataDir: filepath.Join(b.dir, "catalogue"), running: clusterSet{}}
-	defer func() {
-		err = errors.Join(err, m.running.stop(), m.writeReport())
-		if err == nil {
-			err = os.RemoveAll(m.dataDir)
-		}
-	}()
+	m := &catalogueRun{benchmark: b}
+	defer func() { err = m.finish(err) }()
 
 	for _, sys := range chosen {
-		c, err := startCluster(ctx, sys, filepath.Join(m.dataDir, sys.name), "--memory-mib", strconv.Itoa(catalogueMemoryMiB))
-		if err != nil {
+		c := &cluster{sys: sys, dir: b.dir, subdir: "catalogue-" + sys.name}
+		if err := c.startOnFreePorts(ctx, "--memory-mib", strconv.Itoa(catalogueMemoryMiB)); err != nil {
 			return err
 		}
-		m.running[sys.name] = c
+		m.clusters = append(m.clusters, c)
 
 		if err := m.putEveryKey(ctx, c, "new keys"); err != nil {
 			return err
 		}
 	}
 
-	// A noisy host spoils the latencies, but not the byte counts of the last phase.
-	err = m.withoutPageCache(ctx, func(ctx context.Context) error { return m.measureMixes(ctx, chosen) })
-	if err != nil && !errors.Is(err, errTooNoisy) {
+	if err := m.withoutPageCache(ctx, m.measureMixes); err != nil {
 		return err
 	}
-	for _, sys := range chosen {
-		err = errors.Join(err, m.putEveryKey(ctx, m.running[sys.name], "overwrites"))
+	for _, c := range m.clusters {
+		if err := m.putEveryKey(ctx, c, "overwrites"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish stops the clusters and writes the report. It keeps the nodes' data after a failure, which it returns.
+func (m *catalogueRun) finish(failure error) error {
+	err := errors.Join(failure, m.writeReport())
+	for _, c := range m.clusters {
+		err = errors.Join(err, c.stop())
+		for i := 0; i < nodes && failure == nil; i++ {
+			err = errors.Join(err, os.RemoveAll(c.nodeDir(i)))
+		}
+	}
+
+	if slices.ContainsFunc(m.sustained, sustainedLoad.isVoid) {
+		err = errors.Join(err, errVoidLoad)
 	}
 	return err
 }
@@ -86,16 +98,15 @@ func (m *catalogueRun) record(c *cluster, name string, value float64) {
 	m.logf("%s, %s: %s", c.sys.name, name, formatFigure(value))
 }
 
-// runPhase runs a closed loop, waits for its compactions, and records its rate, its failures and the nodes' memory.
+// runPhase runs a load, waits for its compactions, and records its rate, its failures and the nodes' memory.
 func (m *catalogueRun) runPhase(ctx context.Context, c *cluster, phase string, l loadgen.Load) (slice, error) {
 	t, err := c.sys.accessPaths[0].open(ctx, c.config)
 	if err != nil {
 		return slice{}, err
 	}
 
-	// Each phase gets its own seed, or it would find the previous one's keys in the caches. The seeds of the blocks count
-	// upwards, so these count downwards.
-	l.Seed -= uint64(len(m.figures) + 1)
+	// Each phase gets its own seed, or it would find the previous one's keys in the caches.
+	l.Seed += uint64(len(m.figures))
 	s, err := measureSlice(ctx, c, t, l)
 	switch err := errors.Join(err, t.Close()); {
 	case err != nil:
@@ -125,7 +136,7 @@ func (m *catalogueRun) putEveryKey(ctx context.Context, c *cluster, phase string
 	}
 
 	var diskBytes int64
-	err = walkFiles(c.dir, func(f *os.File) error {
+	err = c.walkData(func(f *os.File) error {
 		info, err := f.Stat()
 		if err == nil {
 			diskBytes += info.Size()
@@ -139,16 +150,28 @@ func (m *catalogueRun) putEveryKey(ctx context.Context, c *cluster, phase string
 	return err
 }
 
-// withoutPageCache calls measure while it keeps evicting the nodes' sstables from the page cache. Otherwise the kernel
-// would hold all data in the machine's spare memory.
+// walkData passes every file of the cluster's nodes to visit.
+func (c *cluster) walkData(visit func(*os.File) error) (err error) {
+	for i := range nodes {
+		err = errors.Join(err, walkFiles(c.nodeDir(i), visit))
+	}
+	return err
+}
+
+// withoutPageCache calls measure while it keeps evicting the nodes' sstables and the probe's file from the page cache.
+// Otherwise the kernel would hold all data in the machine's spare memory.
 func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(context.Context) error) error {
-	evict := func() error {
-		return walkFiles(m.dataDir, func(f *os.File) error {
-			if filepath.Ext(f.Name()) != ".sst" {
-				return nil
-			}
-			return evictPages(f.Fd())
-		})
+	evictFile := func(f *os.File) error {
+		if filepath.Ext(f.Name()) != ".sst" && filepath.Base(f.Name()) != probeFile {
+			return nil
+		}
+		return evictPages(f.Fd())
+	}
+	evict := func() (err error) {
+		for i := range nodes {
+			err = errors.Join(err, walkFiles(filepath.Dir(m.clusters[0].nodeDir(i)), evictFile))
+		}
+		return err
 	}
 	if err := evict(); err != nil {
 		return err
@@ -176,71 +199,50 @@ func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(contex
 
 // measureMixes measures the capacity at 95% and at 50% reads, and then the latency at a third of it. All systems are
 // offered the same rates, which follow from the lowest capacity.
-func (m *catalogueRun) measureMixes(ctx context.Context, chosen []system) (err error) {
-	file, err := createFloorFile(filepath.Join(m.dataDir, "probe"))
+func (m *catalogueRun) measureMixes(ctx context.Context) (err error) {
+	probePath := filepath.Join(filepath.Dir(m.clusters[0].nodeDir(0)), probeFile)
+	file, err := createFloorFile(probePath)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
+	defer func() { err = errors.Join(err, file.Close(), os.Remove(probePath)) }()
 
 	for _, w := range []loadgen.Workload{reads, mixed} {
 		capacity := math.Inf(1)
-		for _, sys := range chosen {
-			s, err := m.runPhase(ctx, m.running[sys.name], w.Name+", closed loop", m.newLoad(w, m.maxClients()))
+		for _, c := range m.clusters {
+			l := m.newLoad(w, m.maxClients())
+			l.Duration = time.Duration(capacityShare * float64(l.Duration))
+			rate, err := m.sustain(ctx, c, l, diskProbe{file})
 			if err != nil {
 				return err
 			}
-			capacity = min(capacity, s.Rate)
+			capacity = min(capacity, rate)
 		}
-		m.openLoops = append(m.openLoops, openLoop{workload: w, rate: capacity * catalogueUtilization, seconds: m.seconds})
+
+		for _, c := range m.clusters {
+			l := m.newLoad(w, spareClients*m.maxClients())
+			l.Rate = capacity * catalogueUtilization
+			if _, err := m.sustain(ctx, c, l, diskProbe{file}); err != nil {
+				return err
+			}
+		}
 	}
-
-	return m.runBlocks(chosen, func(order []system) (block, error) {
-		return m.measureBlock(ctx, order, m.running, func() (probe, error) { return m.probeDisk(ctx, file) })
-	})
+	return nil
 }
 
-// probeDisk measures reads and fsyncs of the given file, and how much the nodes read and write meanwhile.
-func (m *catalogueRun) probeDisk(ctx context.Context, file vfs.File) (probe, error) {
-	// A file system discards the blocks of deleted sstables only when it commits its journal. That is the nodes' work, so
-	// it must precede the probe.
-	pids := m.running.nodePIDs()
-	before, err := readUsage(pids)
-	if err := errors.Join(err, syncFileSystem(file.Fd()), evictPages(file.Fd())); err != nil {
-		return probe{}, fmt.Errorf("prepare the probe of the disk: %w", err)
-	}
-
-	p, err := m.probeMachine(ctx, diskProbe{file}, mixed, pids)
-	after, usageErr := readUsage(pids)
-	p.NodeBytes = after.diskBytes - before.diskBytes + after.writtenBytes - before.writtenBytes
-	return p, errors.Join(err, usageErr)
-}
-
-// diskProbe is a target whose get reads a random part of a file, and whose put overwrites the start of the file and calls
-// fdatasync.
-type diskProbe struct{ file vfs.File }
-
-func (p diskProbe) Get(context.Context, string) error {
-	_, err := p.file.ReadAt(make([]byte, probeReadBytes), rand.Int64N(floorFileBytes/probeReadBytes)*probeReadBytes)
-	return err
-}
-
-func (p diskProbe) Put(_ context.Context, _ string, value []byte) error {
-	_, err := p.file.WriteAt(value, 0)
-	return errors.Join(err, p.file.SyncData())
-}
-
-// writeReport writes the figures, the pooled latencies, and every block with its probes.
+// writeReport writes the figures, and the latencies of every load and of each of its intervals.
 func (m *catalogueRun) writeReport() error {
-	setup := fmt.Sprintf("%s Each node has --memory-mib %d. Closed loops have %d clients.", m.describeLatencySetup(), catalogueMemoryMiB, m.maxClients())
-	rows := m.latencyRows()
-	raw, err := json.Marshal(map[string]any{"conditions": setup, "figures": m.figures, "summary": rows, "blocks": m.blocks})
+	setup := fmt.Sprintf("Three nodes with --memory-mib %d and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, "+
+		"values of %d bytes. Closed loops have %d clients. In an open loop, latency counts from the time that a request was due.",
+		catalogueMemoryMiB, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, m.keys, m.size, m.maxClients())
+	raw, err := json.Marshal(map[string]any{"conditions": setup, "figures": m.figures, "loads": m.sustained})
 
-	text := strings.Join([]string{
+	sections := []string{
 		setup + "\n",
 		formatTable([]string{"system", "figure", "value"}, m.figures, func(f figure) []string { return []string{f.System, f.Name, formatFigure(f.Value)} }),
-		formatTable(latencyHeading, rows, latencyRow.cells),
-		formatTable(blockHeading, m.blocks, block.cells),
-	}, "\n")
-	return errors.Join(err, m.writeFiles(text, map[string][]byte{"catalogue.json": raw}, "catalogue.md"))
+	}
+	for _, s := range m.sustained {
+		sections = append(sections, s.String()+"\n", formatTable(intervalHeading, s.Intervals, interval.cells))
+	}
+	return errors.Join(err, m.writeFiles(strings.Join(sections, "\n"), map[string][]byte{"catalogue.json": raw}, "catalogue.md"))
 }

@@ -22,6 +22,7 @@ type cluster struct {
 	config nodeConfig // configuration of node 0, and the template for the others
 	sys    system
 	dir    string
+	subdir string // if set, a node's data is below its directory, which may be a mount point that other clusters share
 	nodes  []*nodeProcess
 }
 
@@ -35,12 +36,18 @@ const startTimeout = 3 * time.Minute
 
 // startCluster starts the nodes of sys in dir and waits until they accept writes.
 func startCluster(ctx context.Context, sys system, dir string, flags ...string) (*cluster, error) {
+	c := &cluster{sys: sys, dir: dir}
+	return c, c.startOnFreePorts(ctx, flags...)
+}
+
+// startOnFreePorts starts a new cluster, and passes the given flags to its binary.
+func (c *cluster) startOnFreePorts(ctx context.Context, flags ...string) error {
 	ports, err := freePorts(ctx, (nodes+1)*portsPerNode)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c := &cluster{sys: sys, dir: dir, config: nodeConfig{System: sys.name, Ports: ports, Path: sys.path, Flags: flags}}
-	return c, c.start(ctx)
+	c.config = nodeConfig{System: c.sys.name, Ports: ports, Path: c.sys.path, Flags: flags}
+	return c.start(ctx)
 }
 
 // start starts the nodes and waits until they accept writes. It also restarts a stopped cluster.
@@ -71,7 +78,7 @@ func (c *cluster) startNode(i int) error {
 	return err
 }
 
-func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, c.config.name(i)) }
+func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, c.config.name(i), c.subdir) }
 
 // startNode runs this program again as the node that s describes.
 func startNode(s nodeConfig, logFile string) (*nodeProcess, error) {

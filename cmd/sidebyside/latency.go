@@ -15,7 +15,7 @@ import (
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
-// openLoop is a load at a fixed rate: one operation for -latency, and a mix of gets and puts for -catalogue.
+// openLoop is a load at a fixed rate, with one kind of operation.
 type openLoop struct {
 	workload loadgen.Workload
 	rate     float64 // requests per second
@@ -23,9 +23,6 @@ type openLoop struct {
 }
 
 func (l openLoop) String() string {
-	if !slices.Contains(l.workload.Shares[:], 100) {
-		return fmt.Sprintf("%s at %s/s", l.workload.Name, formatFigure(l.rate))
-	}
 	return fmt.Sprintf("%s %ss/s", formatFigure(l.rate), l.workload.Name)
 }
 
@@ -82,12 +79,7 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 		}
 	}
 
-	probeFloor := func() (probe, error) {
-		floor := newFloorClient(running[floorName].config.addr(0, clientPort))
-		p, err := b.probeMachine(ctx, floor, puts, running.nodePIDs())
-		return p, errors.Join(err, floor.Close())
-	}
-	return b.runBlocks(chosen, func(order []system) (block, error) { return b.measureBlock(ctx, order, running, probeFloor) })
+	return b.runBlocks(chosen, func(order []system) (block, error) { return b.measureBlock(ctx, order, running) })
 }
 
 // warmCaches reads every key once, because all slices of a run together read too few keys to fill the caches.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/hengedb/henge/internal/chart"
 )
 
@@ -19,7 +18,7 @@ const (
 	maxMachineShare = 0.6
 )
 
-// latencyRow summarizes one operation of one load on one system. Latencies are pooled, and the other figures are medians of the slices.
+// latencyRow summarizes one load on one system. Latencies are pooled, and the other figures are medians of the slices.
 type latencyRow struct {
 	medianRow
 	Op            string   `json:"operation"`
@@ -32,16 +31,14 @@ type latencyRow struct {
 	DiskReadBytes float64  `json:"disk_bytes_read_per_request"`
 }
 
-// latencyRows returns a row for each load, system and operation that has a slice in a valid block.
+// latencyRows returns a row for each load and system that has a slice in a valid block.
 func (b *benchmark) latencyRows() (rows []latencyRow) {
 	for _, loop := range b.openLoops {
 		floor, _ := b.findSlices(floorName, loop.String())
 		for _, path := range allAccessPaths() {
 			valid, all := b.findSlices(path.name, loop.String())
-			for _, op := range loadgen.Ops() {
-				if len(valid) > 0 && loop.workload.Shares[op] > 0 {
-					rows = append(rows, newLatencyRow(op.String(), valid, all, floor))
-				}
+			if len(valid) > 0 {
+				rows = append(rows, newLatencyRow(loop.workload.Name, valid, all, floor))
 			}
 		}
 	}
@@ -108,21 +105,6 @@ func (r latencyRow) cells() []string {
 		fmt.Sprintf("%s (%s to %s)", formatMillis(p99.Value), formatMillis(p99.Low), formatMillis(p99.High)), floor,
 		fmt.Sprintf("%.2f (%.2f to %.2f)", within.Value, within.Low, within.High),
 		formatMillis(r.P99WithVoid), fmt.Sprintf("%.0f", r.CPUNodes), cores, fmt.Sprintf("%.0f", r.DiskReadBytes), fmt.Sprint(r.Failed),
-	}
-}
-
-var blockHeading = []string{"void", "slices", "probes"}
-
-func (measured block) cells() []string {
-	describeSlice := func(s slice) string {
-		return fmt.Sprintf("%s, %s: p99 of gets %s ms and of puts %s ms, %d MiB written, of which %d after the load", s.System, s.Load,
-			formatMillis(s.Latencies[loadgen.Get.String()].percentile(99)), formatMillis(s.Latencies[loadgen.Put.String()].percentile(99)),
-			s.WrittenBytes>>20, s.LateBytes>>20)
-	}
-	return []string{
-		fmt.Sprint(measured.Void),
-		strings.Join(mapSlices(measured.Slices, describeSlice), "<br>"),
-		strings.Join(mapSlices(measured.Probes, probe.String), "<br>"),
 	}
 }
 

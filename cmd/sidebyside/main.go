@@ -54,7 +54,7 @@ type options struct {
 	size        int
 	seed        uint64
 	datasets    []datasetSize // sizes for -growth
-	openLoops   []openLoop    // loads for -latency; -catalogue derives its own from the capacity
+	openLoops   []openLoop    // loads for -latency
 	port        int           // first port for -latency
 	dir         string        // for data and logs
 	out         string        // for the results
@@ -67,9 +67,9 @@ type options struct {
 var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "50000", "-rounds", "10", "-warm-up", "0.25"}
 
 func (o *options) defineFlags(flags *flag.FlagSet) {
-	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency and -catalogue, of valid blocks")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency, of valid blocks")
 	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
-	flags.BoolVar(&o.void, "void", false, "with -latency and -catalogue, probe the machine between slices, and repeat the blocks in which it was noisy")
+	flags.BoolVar(&o.void, "void", false, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
 	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
 	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 2 and 4 times each system's capacity instead")
 	flags.BoolVar(&o.putsOnly, "puts-only", false, "leave out the workloads with reads, and failover")

@@ -36,6 +36,9 @@ type Load struct {
 	Processes []Process          // processes whose CPU and memory use is measured
 	Kind      func(error) string // classifies errors; if nil, all count as "error"
 	Progress  func(Sample)       // called with every sample, also during the warm-up; optional
+	// Observe is called concurrently with the response to every request that was due after the warm-up, and with how long
+	// after it that was. It is optional.
+	Observe func(op Op, due, latency time.Duration, err error)
 }
 
 // MaxSize is the largest supported value size.

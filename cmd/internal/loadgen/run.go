@@ -193,7 +193,12 @@ func (w *worker) sendOne(begun time.Time) (more bool) {
 	}
 
 	// A request belongs to the warm-up if it began there, even if it ends later.
-	w.stats.recordResponse(op, time.Since(begun), err, !begun.Before(w.measureStart), w.errorKind)
+	latency := time.Since(begun)
+	due := begun.Sub(w.measureStart)
+	w.stats.recordResponse(op, latency, err, due >= 0, w.errorKind)
+	if w.Observe != nil && due >= 0 {
+		w.Observe(op, due, latency, err)
+	}
 	return true
 }
 

@@ -1,0 +1,256 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/hengedb/henge/cmd/internal/loadgen"
+	"github.com/prometheus/procfs"
+	"golang.org/x/sync/errgroup"
+)
+
+// This file runs one load of -catalogue without a pause, and records it in intervals. README.md states the rules.
+
+const (
+	// intervalsPerLoad makes an interval of an open loop last a minute by default.
+	intervalsPerLoad = 5
+	// backlogSamples is how often the backlog is sampled in an interval. It rises with each flush and falls with each
+	// compaction, so only its mean shows a trend.
+	backlogSamples = 12
+	backlogMetric  = "henge_store_compaction_debt_bytes"
+
+	// maxStolenCores is the steal time in an interval above which its load is void. Like maxForeignCores, it is never
+	// adjusted to a run's results.
+	maxStolenCores = 0.05
+
+	probeFile = "probe"
+	// diskProbeRate gives about 1,200 reads and as many fsyncs a minute, and takes 2% of a device with 3,000 IOPS.
+	diskProbeRate = 40
+	// probeReadBytes is a value of 10 KiB, rounded up to whole pages.
+	probeReadBytes = 12 << 10
+)
+
+// errVoidLoad means that some results of -catalogue are only an indication.
+var errVoidLoad = errors.New("the host or other programs took too much CPU during a load, which the report marks as void; repeat the run on a quieter machine")
+
+// sustainedLoad is the result of one uninterrupted load on one system.
+type sustainedLoad struct {
+	System       string     `json:"system"`
+	Load         string     `json:"load"`
+	Latencies    latencies  `json:"latencies"`
+	StartBacklog float64    `json:"backlog_bytes_at_start"`
+	EndBacklog   float64    `json:"backlog_bytes_at_end"`
+	Intervals    []interval `json:"intervals"`
+}
+
+// latencies has a histogram for each operation.
+type latencies map[string]histogram
+
+func (l latencies) formatP99(op loadgen.Op) string {
+	return formatMillis(l[op.String()].percentile(99))
+}
+
+// interval is a part of a load. A request belongs to the interval in which it was due.
+type interval struct {
+	EndSeconds   float64   `json:"end_seconds"`
+	Requests     latencies `json:"requests"`
+	Probe        latencies `json:"probe"`
+	Backlog      float64   `json:"mean_backlog_bytes"` // the compaction debt of a node
+	StolenCores  float64   `json:"stolen_cores"`       // taken by the host of a virtual machine
+	ForeignCores float64   `json:"foreign_cores"`      // used by other programs
+}
+
+// isVoid reports whether the machine was too busy in any interval. Only what the nodes cannot cause counts. That excludes the
+// probe of the disk, which waits behind their compactions.
+func (s sustainedLoad) isVoid() bool {
+	return slices.ContainsFunc(s.Intervals, func(i interval) bool { return i.StolenCores > maxStolenCores || i.ForeignCores > maxForeignCores })
+}
+
+func (s sustainedLoad) String() string {
+	text := fmt.Sprintf("%s, %s: p99 of gets %s ms and of puts %s ms; backlog of %.0f MiB at the start and %.0f at the end.", s.System, s.Load,
+		s.Latencies.formatP99(loadgen.Get), s.Latencies.formatP99(loadgen.Put), s.StartBacklog/(1<<20), s.EndBacklog/(1<<20))
+	if s.isVoid() {
+		text += " This load is void."
+	}
+	return text
+}
+
+var intervalHeading = []string{
+	"until s", "p99 of gets ms", "p99 of puts ms", "mean backlog MiB", "probe's p99 of reads ms", "probe's p99 of fsyncs ms", "stolen cores", "foreign cores",
+}
+
+func (i interval) cells() []string {
+	return []string{
+		fmt.Sprintf("%g", i.EndSeconds), i.Requests.formatP99(loadgen.Get), i.Requests.formatP99(loadgen.Put), fmt.Sprintf("%.0f", i.Backlog/(1<<20)),
+		i.Probe.formatP99(loadgen.Get), i.Probe.formatP99(loadgen.Put), fmt.Sprintf("%.3f", i.StolenCores), fmt.Sprintf("%.3f", i.ForeignCores),
+	}
+}
+
+// sustain runs a load while it probes the disk and watches the nodes and the machine. It returns the rate of requests.
+func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, disk diskProbe) (float64, error) {
+	result := sustainedLoad{System: c.sys.accessPaths[0].name, Load: l.Workload.Name + ", closed loop"}
+	if l.Rate > 0 {
+		result.Load = fmt.Sprintf("%s at %s/s", l.Workload.Name, formatFigure(l.Rate))
+	}
+	probeLoad := m.newLoad(mixed, spareClients)
+	probeLoad.Rate = diskProbeRate
+	probeLoad.Duration = l.Duration
+	requests := observeIntervals(&l)
+	probes := observeIntervals(&probeLoad)
+
+	var measured slice
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		measured, err = m.runPhase(ctx, c, result.Load, l)
+		return err
+	})
+	group.Go(func() error {
+		_, err := loadgen.Run(ctx, disk, probeLoad)
+		return err
+	})
+	group.Go(func() error { return m.watchLoad(ctx, c, l, &result) })
+	if err := group.Wait(); err != nil {
+		return 0, err
+	}
+
+	result.Latencies = measured.Latencies
+	for i := range result.Intervals {
+		result.Intervals[i].Requests = requests[i]
+		result.Intervals[i].Probe = probes[i]
+	}
+	m.sustained = append(m.sustained, result)
+	m.logf("%s", result)
+	return measured.Rate, nil
+}
+
+// observeIntervals makes a load record its latencies by interval. The result must not be read before the load has ended.
+func observeIntervals(l *loadgen.Load) []latencies {
+	all := make([]latencies, intervalsPerLoad)
+	for i := range all {
+		all[i] = latencies{loadgen.Get.String(): {}, loadgen.Put.String(): {}}
+	}
+
+	var mu sync.Mutex
+	l.Observe = func(op loadgen.Op, due, latency time.Duration, err error) {
+		micros := roundUp((latency.Nanoseconds() + 999) / 1000)
+		if err != nil {
+			micros = failedMicros
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		all[due*intervalsPerLoad/l.Duration][op.String()][micros]++
+	}
+	return all
+}
+
+// watchLoad samples the backlog and the machine's CPU while a load lasts, and adds its intervals to the result.
+func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load, result *sustainedLoad) (err error) {
+	ours := []int{os.Getpid()}
+	for _, other := range m.clusters {
+		ours = append(ours, other.nodePIDs()...)
+	}
+	began := time.Now().Add(l.WarmUp)
+	length := l.Duration / intervalsPerLoad
+	before, cpuErr := readLostCPU(ours)
+	result.StartBacklog, err = readBacklog(ctx, c.config)
+	if err := errors.Join(err, cpuErr); err != nil {
+		return err
+	}
+
+	for i := range intervalsPerLoad {
+		current := interval{EndSeconds: (time.Duration(i+1) * length).Seconds()}
+		for sample := range backlogSamples {
+			due := began.Add(time.Duration(i*backlogSamples+sample+1) * length / backlogSamples)
+			select {
+			case <-time.After(time.Until(due)):
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+
+			result.EndBacklog, err = readBacklog(ctx, c.config)
+			if err != nil {
+				return err
+			}
+			current.Backlog += result.EndBacklog / backlogSamples
+		}
+
+		after, err := readLostCPU(ours)
+		if err != nil {
+			return err
+		}
+		current.StolenCores = (after.stolen - before.stolen) / length.Seconds()
+		current.ForeignCores = (after.foreign - before.foreign) / length.Seconds()
+		result.Intervals = append(result.Intervals, current)
+		before = after
+	}
+	return nil
+}
+
+// readBacklog returns the mean compaction debt of the nodes, in bytes.
+func readBacklog(ctx context.Context, s nodeConfig) (mean float64, err error) {
+	for _, addr := range s.addrs(clientPort) {
+		text, err := fetchMetrics(ctx, addr)
+		if err != nil {
+			return 0, err
+		}
+
+		var debt float64
+		_, value, _ := strings.Cut(string(text), "\n"+backlogMetric+" ")
+		if _, err := fmt.Sscan(value, &debt); err != nil {
+			return 0, fmt.Errorf("read the metric %s of %s: %w", backlogMetric, addr, err)
+		}
+		mean += debt / nodes
+	}
+	return mean, nil
+}
+
+// lostCPU has counters of the CPU seconds that the benchmark could not use.
+type lostCPU struct{ stolen, foreign float64 }
+
+// readLostCPU reads the steal time, and the CPU time of all programs other than the given processes. Unlike readForeignCPU,
+// it leaves out the kernel's threads, which work for the nodes during a load.
+func readLostCPU(ours []int) (lostCPU, error) {
+	const (
+		kernelThreadFlag = 0x200000 // PF_KTHREAD
+		ticksPerSecond   = 100      // USER_HZ
+	)
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return lostCPU{}, err
+	}
+	machine, statErr := fs.Stat()
+	processes, err := fs.AllProcs()
+
+	lost := lostCPU{stolen: machine.CPUTotal.Steal}
+	for _, p := range processes {
+		// A process may have exited meanwhile. Its time then moves to its parent, as that of a child.
+		stat, err := p.Stat()
+		if err == nil && stat.Flags&kernelThreadFlag == 0 && !slices.Contains(ours, p.PID) {
+			lost.foreign += stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/ticksPerSecond
+		}
+	}
+	return lost, errors.Join(statErr, err)
+}
+
+// diskProbe is a target whose get reads a random part of a file, and whose put overwrites the start of the file and calls
+// fdatasync.
+type diskProbe struct{ file vfs.File }
+
+func (p diskProbe) Get(context.Context, string) error {
+	_, err := p.file.ReadAt(make([]byte, probeReadBytes), rand.Int64N(floorFileBytes/probeReadBytes)*probeReadBytes)
+	return err
+}
+
+func (p diskProbe) Put(_ context.Context, _ string, value []byte) error {
+	_, err := p.file.WriteAt(value, 0)
+	return errors.Join(err, p.file.SyncData())
+}
