@@ -18,7 +18,7 @@ func wantOmits(t *testing.T, what, got string, parts ...string) {
 	}
 }
 
-// A range in the environment or the configuration file neither replaces the key of a delete, nor stands in for it.
+// A range in the environment or the configuration file neither replaces the key of a delete, nor makes that key optional.
 func TestDelete_ConfiguredRange(t *testing.T) {
 	s := startNode(t)
 	s.run(exit.OK, "put", "shop/ann", "v")

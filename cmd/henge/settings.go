@@ -70,7 +70,7 @@ func (a *app) settingsSet() *cobra.Command {
 			return err
 		}
 
-		// Read the old settings only if they are needed, to tell whether the change opens the cluster.
+		// Read the old settings only if they are needed, to determine whether the change opens the cluster.
 		var before client.Settings
 		changesAccess := change.PlainPeers != nil || change.Anonymous != nil
 		if changesAccess {
