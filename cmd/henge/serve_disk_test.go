@@ -35,6 +35,8 @@ func TestServe_StoreFailure(t *testing.T) {
 		served := make(chan error, 1)
 		go func() { served <- serveUntilDone(ctx, node, &opts, time.Hour) }()
 
+		// A new node starts a flush. If the disk failed before its end, the store would block its goroutine forever, by design.
+		time.Sleep(time.Second)
 		isBroken.Store(true)
 		bucket := node.Bucket("default")
 		if _, err := bucket.Put(ctx, "k", nil, henge.WriteOptions{}); err == nil {
