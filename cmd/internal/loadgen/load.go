@@ -36,8 +36,8 @@ type Load struct {
 	Processes []Process          // processes whose CPU and memory use is measured
 	Kind      func(error) string // classifies errors; if nil, all count as "error"
 	Progress  func(Sample)       // called with every sample, also during the warm-up; optional
-	// Observe is called concurrently with the response to every request that was due after the warm-up, and with how long
-	// after it that was. It is optional.
+	// Observe, if set, is called after each request that is not part of the warm-up. due is the request's scheduled time,
+	// counted from the end of the warm-up. Observe must be safe for concurrent use.
 	Observe func(op Op, due, latency time.Duration, err error)
 }
 
