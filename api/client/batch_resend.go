@@ -10,6 +10,10 @@ import (
 
 // This file decides which items of a batch are sent again, when and where. It performs no I/O and reads no clock.
 
+// outagePollInterval limits the lifetime of writes whose replicas are unavailable. A resend must wait for that lifetime to end,
+// so without a limit, a batch would stay idle after an outage for up to three times as long as that had lasted.
+const outagePollInterval = 2 * time.Second
+
 // batchRound is one request of a batch, with its results.
 type batchRound struct {
 	bucket  string
@@ -23,6 +27,7 @@ type batchRound struct {
 	allowsRetries bool // by Options.Attempts
 
 	hedgeDelay   time.Duration
+	minLifetime  time.Duration // see call.lifetimeFor
 	lifetimeLeft time.Duration // until no attempt of the request can be applied any more
 	timeLeft     time.Duration // until the call times out
 }
@@ -35,8 +40,11 @@ type resend struct {
 	isRetry bool
 	delay   time.Duration
 
-	changesNode     bool // it goes to another replica of its first key, instead of to the node that has responded
-	extendsLifetime bool // its attempts get more time to reach a replica
+	changesNode bool          // it goes to another replica of its first key, instead of to the node that has responded
+	minLifetime time.Duration // the least time that its attempts get to reach a replica
+
+	// isPoll is set once the backoff has reached outagePollInterval. Only the call's deadline limits the number of such resends.
+	isPoll bool
 }
 
 // nextResend returns the request that follows r. It does not modify r.
@@ -45,7 +53,8 @@ func nextResend(r *batchRound) resend {
 
 	// A failed write may have a copy that can be applied until the request's deadline. The wait for that grows with each
 	// request, and so also serves as the backoff. The first resend to another node needs no other.
-	if slices.ContainsFunc(next.part, func(i int) bool { return r.items[i].Get == "" }) {
+	hasWrite := slices.ContainsFunc(next.part, func(i int) bool { return r.items[i].Get == "" })
+	if hasWrite {
 		next.delay = max(r.lifetimeLeft, 0)
 	}
 	isFailover := !r.isResend && r.plan.hasUntried() && r.mayBeCutOff(next.part)
@@ -62,8 +71,18 @@ func nextResend(r *batchRound) resend {
 
 	// If all items lack their quorum, more time would only keep them for longer on the next node that lacks it too.
 	hasOtherError := slices.ContainsFunc(next.part, func(i int) bool { return !errors.Is(r.results[i].Err, request.ErrQuorum) })
-	next.extendsLifetime = hasOtherError || !r.plan.hasUntried()
+	next.minLifetime = r.minLifetime
+	if hasOtherError || !r.plan.hasUntried() {
+		next.minLifetime = lifetimeGrowth * max(r.minLifetime, r.hedgeDelay)
+	}
+
+	// Expiries and overload alone show a slow node, for which the lifetime keeps growing.
 	next.changesNode = r.mayBeCutOff(next.part)
+	isOutage := next.isRetry && next.changesNode
+	if hasWrite && isOutage && next.minLifetime >= outagePollInterval {
+		next.minLifetime = outagePollInterval
+		next.isPoll = true
+	}
 	return next
 }
 

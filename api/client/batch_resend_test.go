@@ -15,6 +15,7 @@ import (
 // In each case, the first of three nodes has responded to a batch. The other two are the replicas of all its keys.
 func TestNextResend(t *testing.T) {
 	const hedgeDelay, lifetimeLeft = 100 * time.Millisecond, 300 * time.Millisecond
+	const extended = lifetimeGrowth * hedgeDelay
 	var (
 		puts        = []request.Item{{Put: "a"}, {Put: "b"}}
 		gets        = []request.Item{{Get: "a"}, {Get: "b"}}
@@ -29,6 +30,7 @@ func TestNextResend(t *testing.T) {
 		items                       []request.Item
 		errs                        []error
 		isResend, triedAll, noRetry bool
+		minLifetime                 time.Duration
 		timeLeft                    time.Duration // 0 for plenty
 		want                        resend
 	}{
@@ -42,7 +44,7 @@ func TestNextResend(t *testing.T) {
 		},
 		"later items of the key follow": {
 			items: []request.Item{{Put: "a"}, {Delete: "a"}, {Put: "b"}, {Put: "a"}}, errs: []error{nil, noQuorum, nil, nil},
-			want: resend{part: []int{1, 3}, isRetry: true, delay: lifetimeLeft, changesNode: true, extendsLifetime: true},
+			want: resend{part: []int{1, 3}, isRetry: true, delay: lifetimeLeft, changesNode: true, minLifetime: extended},
 		},
 		"a get fails over at once": {
 			items: gets, errs: []error{noQuorum, nil},
@@ -54,37 +56,54 @@ func TestNextResend(t *testing.T) {
 		},
 		"no node is left to try": {
 			items: gets, errs: []error{noQuorum, nil}, triedAll: true,
-			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, changesNode: true, extendsLifetime: true},
+			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, changesNode: true, minLifetime: extended},
 		},
 		"an overloaded node is used again": {
 			items: gets, errs: []error{overload, nil},
-			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, extendsLifetime: true},
+			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, minLifetime: extended},
 		},
 
 		"a fallback's result is not accepted": {
 			items: gets, errs: []error{unconfirmed, request.ErrNotFound},
-			want: resend{part: []int{0}, isRetry: true, changesNode: true, extendsLifetime: true},
+			want: resend{part: []int{0}, isRetry: true, changesNode: true, minLifetime: extended},
 		},
 		"a fallback's result is the last resort": {items: gets, errs: []error{unconfirmed, nil}, triedAll: true},
 		"a get would see a later write":          {items: getThenPut, errs: []error{noQuorum, nil}},
 		"a get precedes a rejected write": {
 			items: getThenPut, errs: []error{noQuorum, request.ErrPrecondition},
-			want: resend{part: []int{0, 1}, isRetry: true, delay: lifetimeLeft, changesNode: true, extendsLifetime: true},
+			want: resend{part: []int{0, 1}, isRetry: true, delay: lifetimeLeft, changesNode: true, minLifetime: extended},
 		},
 
 		"some items expired on a busy node": {
 			items: puts, errs: []error{nil, expired},
-			want: resend{part: []int{1}, extendsLifetime: true},
+			want: resend{part: []int{1}, minLifetime: extended},
 		},
 		"all items expired": {
 			items: puts, errs: []error{expired, expired},
-			want: resend{part: []int{0, 1}, changesNode: true, extendsLifetime: true},
+			want: resend{part: []int{0, 1}, changesNode: true, minLifetime: extended},
 		},
 		"the time suffices only for expired items": {
 			items: puts, errs: []error{noQuorum, expired}, timeLeft: lifetimeLeft + hedgeDelay,
-			want: resend{part: []int{1}, extendsLifetime: true},
+			want: resend{part: []int{1}, minLifetime: extended},
 		},
 		"retries are disabled": {items: puts, errs: []error{noQuorum, nil}, noRetry: true},
+
+		"an outage limits the lifetime": {
+			items: puts, errs: []error{noQuorum, expired}, triedAll: true, minLifetime: time.Second,
+			want: resend{part: []int{0, 1}, isRetry: true, delay: lifetimeLeft, changesNode: true, minLifetime: outagePollInterval, isPoll: true},
+		},
+		"overload does not limit the lifetime": {
+			items: puts, errs: []error{overload, nil}, minLifetime: time.Second,
+			want: resend{part: []int{0}, isRetry: true, delay: lifetimeLeft, minLifetime: 4 * time.Second},
+		},
+		"expiries do not limit the lifetime": {
+			items: puts, errs: []error{expired, expired}, minLifetime: time.Second,
+			want: resend{part: []int{0, 1}, changesNode: true, minLifetime: 4 * time.Second},
+		},
+		"gets do not poll": {
+			items: gets, errs: []error{noQuorum, nil}, triedAll: true, minLifetime: time.Second,
+			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, changesNode: true, minLifetime: 4 * time.Second},
+		},
 	} {
 		topo := &topology{}
 		for id := ring.NodeID(1); id <= 3; id++ {
@@ -101,7 +120,7 @@ func TestNextResend(t *testing.T) {
 
 		r := &batchRound{
 			bucket: "b", items: tc.items, plan: plan, topo: topo, isResend: tc.isResend, allowsRetries: !tc.noRetry,
-			hedgeDelay: hedgeDelay, lifetimeLeft: lifetimeLeft, timeLeft: cmp.Or(tc.timeLeft, time.Minute),
+			hedgeDelay: hedgeDelay, minLifetime: tc.minLifetime, lifetimeLeft: lifetimeLeft, timeLeft: cmp.Or(tc.timeLeft, time.Minute),
 		}
 		for i, err := range tc.errs {
 			r.part = append(r.part, i)

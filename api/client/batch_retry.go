@@ -48,7 +48,7 @@ func (b *Bucket) sendBatch(ctx context.Context, items []request.Item, part []int
 	part = slices.DeleteFunc(part, func(i int) bool { return results[i].Err != nil })
 
 	previous := &operation{firstSent: time.Now().Add(-o.RetryAge)}
-	for round := 0; len(part) > 0 && round <= maxExpiries; round++ {
+	for resends := 0; len(part) > 0 && resends <= maxExpiries; {
 		var body []byte
 		for _, i := range part {
 			body = append(body, lines[i]...)
@@ -64,18 +64,19 @@ func (b *Bucket) sendBatch(ctx context.Context, items []request.Item, part []int
 		next := nextResend(&batchRound{
 			bucket: b.name, items: items, part: part, results: results,
 			plan: &op.plan, topo: b.c.topo.Load(), isResend: op.isResend, allowsRetries: b.c.maxAttempts > 1,
-			hedgeDelay: op.hedgeDelay, lifetimeLeft: op.liveUntil - b.c.now(), timeLeft: time.Until(op.end),
+			hedgeDelay: op.hedgeDelay, minLifetime: op.minLifetime, lifetimeLeft: op.liveUntil - b.c.now(), timeLeft: time.Until(op.end),
 		})
 		if len(next.part) == 0 || next.isRetry && b.c.sleep(ctx, next.delay) != nil {
 			return // the items keep their own errors
+		}
+		if !next.isPoll {
+			resends++
 		}
 
 		// The next request inherits the state of this one. It has no responder if it has failed as a whole.
 		part = next.part
 		op.ambiguous = op.ambiguous || slices.ContainsFunc(part, func(i int) bool { return mayBeStored(&items[i], results[i].Err) })
-		if next.extendsLifetime {
-			op.minLifetime = lifetimeGrowth * max(op.minLifetime, op.hedgeDelay)
-		}
+		op.minLifetime = next.minLifetime
 		if op.responder != nil && next.changesNode {
 			op.plan.recordUnreached(b.c.topo.Load().replicasOf(b.name, items[part[0]].Key()))
 			b.c.startCheck(op.responder)

@@ -79,8 +79,8 @@ func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
 			t.Errorf("the put returned %v, want a retryable error with the outcome none", err)
 		}
 		must.Do(t, results[request.MaxBatch+1].Err)
-		if sent := len(p.retries()); sent > 4 {
-			t.Errorf("the client sent %d requests, want two and at most two retries", sent)
+		if sent := len(p.retries()); sent > 7 {
+			t.Errorf("the client sent %d requests, want two, and a retry every two seconds for ten seconds", sent)
 		}
 	})
 }

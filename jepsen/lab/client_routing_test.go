@@ -15,6 +15,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/lab"
@@ -207,6 +208,42 @@ func TestClient_BatchFindsBothSides(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A batch with a long deadline outlasts an outage of its quorum, and succeeds soon afterwards however long that has lasted.
+func TestClient_BatchResumesAfterOutage(t *testing.T) {
+	for _, outage := range []time.Duration{17 * time.Second, 40 * time.Second} {
+		t.Run(outage.String(), func(t *testing.T) {
+			lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+				c, closeClient := newRoutingClient(t, l)
+				defer closeClient()
+				l.Net.Split([]string{"n1"}, []string{"n2"}, []string{"n3"})
+
+				var batch sync.WaitGroup
+				batch.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+					defer cancel()
+					items := []henge.Item{{Put: "a"}, {Put: "b"}, {Delete: "a"}, {Put: "c"}}
+					for i, result := range c.Bucket("default").Batch(ctx, items, henge.BatchOptions{}) {
+						if result.Err != nil {
+							t.Errorf("item %d: %v", i, result.Err)
+						}
+					}
+				})
+
+				// The nodes have reconnected once a put reaches all of them.
+				time.Sleep(outage)
+				l.Net.Heal()
+				must.Get(kv.Put(t.Context(), c.Bucket("default"), "probe", nil, henge.WriteOptions{W: henge.All}))(t)
+
+				reconnected := time.Now()
+				batch.Wait()
+				if took := time.Since(reconnected); took > 3*time.Second {
+					t.Errorf("the batch ended %v of virtual time after the nodes had reconnected", took)
+				}
+			})
+		})
+	}
 }
 
 // A slow batch reports the time at which its response begins. Clients would derive expired deadlines from an earlier one.
