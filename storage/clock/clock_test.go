@@ -207,6 +207,38 @@ func TestEndOf_NeedsNoTimer(t *testing.T) {
 	}
 }
 
+// A waiter that EndOf has woken finds the context done, even if Done has started its timer. Otherwise it would wait again
+// without blocking, and starve the goroutine that propagates the cancellation.
+func TestEndOf_AgreesWithErr(t *testing.T) {
+	for _, event := range []string{"caller", "lifetime", "interrupt"} {
+		t.Run(event, func(t *testing.T) {
+			ending, end := context.WithCancel(t.Context())
+			sources := map[string]context.Context{"caller": t.Context(), "lifetime": t.Context(), "interrupt": t.Context()}
+			sources[event] = unpropagatedCtx{ending}
+
+			outer, cancelOuter := WithTimeoutOrDone(sources["caller"], sources["lifetime"], System{}, time.Hour)
+			defer cancelOuter()
+			middle, cancelMiddle := WithInterrupt(outer, sources["interrupt"], System{}, time.Hour)
+			defer cancelMiddle()
+			inner, cancelInner := WithTimeout(middle, System{}, time.Hour)
+			defer cancelInner()
+
+			done := inner.Done()
+			end()
+			if err := inner.Err(); !errors.Is(err, context.Canceled) {
+				t.Fatalf("Err returned %v, want %v", err, context.Canceled)
+			}
+			<-done
+		})
+	}
+}
+
+// unpropagatedCtx never notifies its children, as if the goroutine that does so had not been scheduled yet.
+type unpropagatedCtx struct{ context.Context }
+
+func (unpropagatedCtx) Value(any) any                       { return nil }
+func (unpropagatedCtx) AfterFunc(func()) (stop func() bool) { return func() bool { return true } }
+
 // immediateClock fires timers before AfterFunc returns.
 type immediateClock struct{ System }
 

@@ -83,9 +83,18 @@ func (t *timeoutCtx) cancelIfDoneLocked() {
 func (t *timeoutCtx) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.inner == nil {
+
+	// After Done, another goroutine may have yet to propagate a cancellation. A waiter that EndOf has woken would spin until then.
+	switch {
+	case t.inner == nil:
 		t.cancelIfDoneLocked()
+	case t.inner.Err() != nil:
+	case t.Context.Err() != nil:
+		t.cancelInner(context.Cause(t.Context))
+	case t.lifetime != nil && t.lifetime.Err() != nil:
+		t.cancelInner(context.Canceled)
 	}
+
 	switch {
 	case t.inner == nil || t.inner.Err() == nil:
 		return nil
@@ -122,7 +131,7 @@ func (t *timeoutCtx) Value(key any) any {
 
 // End lists the events that end a context. A waiter that has its own timer can select on them instead of calling the
 // context's Done method, which would start a second timer. End does not reflect a call to the context's own cancel
-// function.
+// function. Once one of its channels is closed, the context's Err method returns an error.
 type End struct {
 	Gone <-chan struct{} // closed when the caller's context is done
 	Life <-chan struct{} // closed when the lifetime context passed to WithTimeoutOrDone is done; nil if there is none
