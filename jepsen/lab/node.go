@@ -40,6 +40,7 @@ type Node struct {
 	diskCopy    *memDisk
 	rolledBack  bool           // the node's disk has been replaced by the older snapshot in diskCopy
 	clockOffset time.Duration  // set by FaultClock
+	clock       *Clock         // of the latest process, which may still be starting
 	apps        *[]application // started with each process; a pointer, so that Node stays comparable
 
 	usedPercent atomic.Int64 // how full the disk is reported to be; set by FaultFull
@@ -113,6 +114,7 @@ func (n *Node) Start(ctx context.Context) error {
 		off += durationBelow(hashParts(start, 1), 2*skew) - skew
 	}
 	p := &nodeProcess{host: n.lab.Net.Host(n.name), clock: NewClock(start, off)}
+	n.clock = p.clock
 	o := n.processOptions(p, start)
 	n.mu.Unlock()
 
@@ -270,8 +272,8 @@ func (n *Node) isLeaving() bool {
 func (n *Node) setClock(off time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.proc != nil {
-		n.proc.clock.Set(off - n.clockOffset)
+	if n.clock != nil {
+		n.clock.Set(off - n.clockOffset)
 	}
 	n.clockOffset = off
 }

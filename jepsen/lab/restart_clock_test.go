@@ -203,3 +203,22 @@ func TestRestart_WaitsForClockOnlyAfterCrash(t *testing.T) {
 		})
 	}
 }
+
+// A clock fault that ends while a node is starting does not last in the new process.
+func TestRestart_ClockFaultEndsDuringStart(t *testing.T) {
+	withLab(t, Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *Lab) {
+		n := l.Node("n1")
+		n.setClock(2 * time.Second)
+		stopAfterWrite(t, n, "crash")
+
+		ending := time.AfterFunc(500*time.Millisecond, func() { n.setClock(0) })
+		must.Do(t, n.Start(t.Context()))
+		if ending.Stop() {
+			t.Fatal("the node started before the fault had ended")
+		}
+
+		if offset := n.currentProcess().clock.Now().UnixMilli() - time.Now().UnixMilli(); offset != 0 {
+			t.Errorf("the clock is still %d ms ahead", offset)
+		}
+	})
+}
