@@ -310,7 +310,27 @@ func TestRecall_NeverStale(t *testing.T) {
 	all.Wait()
 }
 
-// If a write lands between Recollect and Recall, the new object is not cached under the old digest.
+// If a write lands between a read from disk and the caching of its result, later reads return that write.
+func TestRecall_OverwrittenDuringRead(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), Options{})
+	k := testKey(1)
+	mustPut(t, s, k, encodeUint(1))
+	s.metaCache.cache.Clear()
+
+	// These are the steps of ReadCached after a miss.
+	lookup := s.CachedDigest(k)
+	read, raw, err := s.readObject(t.Context(), k, lookup.at)
+	must.Do(t, err)
+	mustPut(t, s, k, encodeUint(2))
+	s.populateCaches(k, &lookup, read, raw)
+
+	o := must.Get(s.ReadCached(t.Context(), k, s.CachedDigest(k)))(t)
+	if got := decodeUint(o.Siblings[0].Value); got != 2 {
+		t.Errorf("a later read returns %d, want 2", got)
+	}
+}
+
+// If a write lands between CachedDigest and ReadCached, the new object is not cached under the old digest.
 func TestRecall_NotCachedUnderOldDigest(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	mustPut(t, s, testKey(1), encodeUint(1))

@@ -133,6 +133,29 @@ func TestRivals_ReadIgnoresEarlierProposal(t *testing.T) {
 	})
 }
 
+// A read that has waited for a proposal confirms it without the key's lock, so that the next write need not wait for that.
+func TestRivals_WaitingReadDoesNotDelayWrites(t *testing.T) {
+	withRivals(t, func(t *testing.T, _ *nodetest.Cluster, p []*nodetest.Node) {
+		put := takeTurn(t, p[0], "first")
+		must.Do(t, put.StoreLocally(t))
+		defer startWaitingRead(t, p[0], "first")()
+		must.Get(put.Attempt.Replicate(t.Context(), put.Operation))(t)
+
+		// Stop the read in the round trip that confirms the value.
+		confirmation := p[0].Machine.Hold(message.MethodPrepare)
+		defer confirmation.Release()
+		put.Attempt.Close()
+		confirmation.Await()
+		confirmation.PassLaterCalls()
+
+		began := time.Now()
+		takeTurn(t, p[0], "next").Attempt.Close()
+		if elapsed := time.Since(began); elapsed > partOfTurn {
+			t.Errorf("the first phase of the next write took %v", elapsed)
+		}
+	})
+}
+
 // A read that has seen a vote above its own copy proposes without reading the votes again.
 func TestRivals_StaleReadProposesAtOnce(t *testing.T) {
 	withRivals(t, func(t *testing.T, _ *nodetest.Cluster, p []*nodetest.Node) {
