@@ -138,51 +138,61 @@ func TestClient_QuorumIsDead(t *testing.T) {
 
 // Calls that keep timing out because their key has no quorum do not delay those for other keys of the same coordinator.
 func TestClient_OutageDoesNotSpread(t *testing.T) {
-	lab.Test(t, lab.Options{Nodes: 5, Seed: 1}, func(t *testing.T, l *lab.Lab) {
-		c, closeClient := newRoutingClient(t, l)
-		defer closeClient()
-		bucket := c.Bucket("default")
+	for name, settings := range map[string]henge.BucketChange{"ordinary": {}, "linearizable": linearizable} {
+		t.Run(name, func(t *testing.T) {
+			lab.Test(t, lab.Options{Nodes: 5, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+				must.Get(l.Node("n1").Process().CreateBucket(t.Context(), name, settings))(t)
+				expectOutageOfOneKey(t, l, name)
+			})
+		})
+	}
+}
 
-		keyWithFaultyReplicas := func(want int) string {
-			for i := range 1000 {
-				key := fmt.Sprint("key-", i)
-				replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), "default", key))(t).Preference[:3]
-				faulty := 0
-				for _, r := range replicas {
-					if r.Name == "n4" || r.Name == "n5" {
-						faulty++
-					}
-				}
-				if replicas[0].Name == "n1" && faulty == want {
-					return key
+// expectOutageOfOneKey stalls the disks of n4 and n5, and writes two keys that n1 coordinates, of which one needs those nodes.
+func expectOutageOfOneKey(t *testing.T, l *lab.Lab, name string) {
+	c, closeClient := newRoutingClient(t, l)
+	defer closeClient()
+	bucket := c.Bucket(name)
+
+	keyWithFaultyReplicas := func(want int) string {
+		for i := range 1000 {
+			key := fmt.Sprint("key-", i)
+			replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), name, key))(t).Preference[:3]
+			faulty := 0
+			for _, r := range replicas {
+				if r.Name == "n4" || r.Name == "n5" {
+					faulty++
 				}
 			}
-			t.Fatalf("n1 coordinates no key with %d faulty replicas", want)
-			return ""
+			if replicas[0].Name == "n1" && faulty == want {
+				return key
+			}
 		}
-		unavailable, available := keyWithFaultyReplicas(2), keyWithFaultyReplicas(1)
-		for _, n := range l.Nodes()[3:] {
-			n.SlowDisk(5 * time.Second)
-			defer n.SlowDisk(0)
-		}
+		t.Fatalf("n1 coordinates no key with %d faulty replicas", want)
+		return ""
+	}
+	unavailable, available := keyWithFaultyReplicas(2), keyWithFaultyReplicas(1)
+	for _, n := range l.Nodes()[3:] {
+		n.SlowDisk(5 * time.Second)
+		defer n.SlowDisk(0)
+	}
 
-		var puts sync.WaitGroup
-		for range 100 {
-			puts.Go(func() {
-				if _, err := bucket.Put(t.Context(), unavailable, nil, strictWrite); err == nil {
-					t.Error("a put has succeeded without a quorum")
-				}
-			})
-			puts.Go(func() {
-				began := time.Now()
-				if _, err := bucket.Put(t.Context(), available, nil, strictWrite); err != nil || time.Since(began) > 2*time.Second {
-					t.Errorf("a put with a quorum returned %v after %v of virtual time", err, time.Since(began))
-				}
-			})
-			time.Sleep(125 * time.Millisecond)
-		}
-		puts.Wait()
-	})
+	var puts sync.WaitGroup
+	for range 100 {
+		puts.Go(func() {
+			if _, err := bucket.Put(t.Context(), unavailable, nil, strictWrite); err == nil {
+				t.Error("a put has succeeded without a quorum")
+			}
+		})
+		puts.Go(func() {
+			began := time.Now()
+			if _, err := bucket.Put(t.Context(), available, nil, strictWrite); err != nil || time.Since(began) > 2*time.Second {
+				t.Errorf("a put with a quorum returned %v after %v of virtual time", err, time.Since(began))
+			}
+		})
+		time.Sleep(125 * time.Millisecond)
+	}
+	puts.Wait()
 }
 
 // The keys of one batch have their quorums on different sides of a network partition.

@@ -68,7 +68,8 @@
 //  2. The writes that wait for a linearizable key share the next proposal, in order, instead of taking two round trips
 //     each. No write is decided before that proposal is chosen, because its result may depend on the others. Groups are
 //     paced, so that the key's history remembers their outcomes for long enough. A write that is in no group after half
-//     of its timeout fails with overload, and has stored nothing (register_group.go).
+//     of its timeout fails, and has stored nothing. It reports overload only if a proposal has been chosen meanwhile
+//     (register_group.go).
 //
 //  3. Unconditional puts and document updates that wait for an ordinary key share one commit if they have the same
 //     quorum, so that the object is not stored and sent once per write. Each is applied in order, and checks its own

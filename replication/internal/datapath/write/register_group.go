@@ -47,7 +47,7 @@ type queuedWrite struct {
 
 // lockOrJoinGroup takes the key's lock. If an earlier holder has completed w meanwhile, it sets r.completed. A write that
 // is in no group after half of its timeout is rejected, because it would otherwise fail over and preempt this node. If
-// no proposal has been chosen in that time, this node's disk or links are the likelier cause, so the write does fail over.
+// no proposal has been chosen in that time, a fault is the likelier cause; see stalledKeyError.
 func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error {
 	wp := r.writes
 	if w.Op == datapath.OpUpdate {
@@ -87,8 +87,8 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 	hasWaitedTooLong := err != nil && ctx.Err() == nil
 
 	switch isWithdrawn := withdraw(); {
-	case isWithdrawn && hasWaitedTooLong && w.Forwarded && !queued.hasAdvanced.Load():
-		return fmt.Errorf("%w: an earlier request for %q in bucket %q has stalled on its coordinator", request.ErrNotReady, w.Key.Key, w.Key.Bucket)
+	case isWithdrawn && hasWaitedTooLong && !queued.hasAdvanced.Load():
+		return wp.stalledKeyError(w)
 	case isWithdrawn && hasWaitedTooLong:
 		wp.Counters.Overloads.Add(1)
 		return fmt.Errorf("%w: too many writes are waiting for %q in bucket %q", request.ErrOverload, w.Key.Key, w.Key.Bucket)
@@ -102,6 +102,24 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 		}
 	}
 	return err
+}
+
+// stalledKeyError rejects a write that has waited behind requests that reach no quorum. A forwarded write fails over, because
+// the cause may be this node's disk or links. A client must not take the error for overload, or it would throttle its
+// writes of all other keys too.
+func (wp *Path) stalledKeyError(w *Operation) error {
+	if w.Forwarded {
+		return fmt.Errorf("%w: an earlier request for %q in bucket %q has stalled on its coordinator", request.ErrNotReady, w.Key.Key, w.Key.Bucket)
+	}
+
+	self := request.ReplicaResult{
+		Node: wp.Self, Name: w.Placement.State.NameOf(wp.Self), Role: request.Primary,
+		Result: request.ResultRefused, Detail: "an earlier request for the key is still waiting for its quorum",
+	}
+	return &request.QuorumError{
+		Op: w.Op, Bucket: w.Key.Bucket, Key: w.Key.Key, Outcome: request.None,
+		Need: w.Params.Quorum, Replicas: []request.ReplicaResult{self},
+	}
 }
 
 // claimGroup claims the waiting writes that the proposal of w can include.
