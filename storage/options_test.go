@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
@@ -150,7 +151,7 @@ func TestOptions_MaxOpenFiles(t *testing.T) {
 	}
 }
 
-// With any number of processors, compactions run concurrently only under a backlog, or beside a manual one.
+// With any number of processors, automatic compactions run concurrently only under a backlog.
 func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		space := &fakeSpace{}
@@ -171,9 +172,6 @@ func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 		}
 
 		expect("without a backlog", 1)
-		s.db.manualCompactions.Add(1)
-		expect("during a manual compaction", 2)
-		s.db.manualCompactions.Add(-1)
 
 		space.free.Store(50)
 		refreshSpace(t, s, disk.SpaceLow)
@@ -183,6 +181,47 @@ func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 		if got := s.engine.allowedCompactions(8); got != 8 {
 			t.Errorf("while space is low, %d of 8 compactions may run", got)
 		}
+	})
+}
+
+// Without a backlog, a manual compaction does not wait for another compaction to end.
+func TestOptions_ManualCompactionDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultyFS(vfs.NewMem())
+		s := openTestStore(t, fs, Options{CacheBytes: 64 << 20, manualCompactions: true})
+
+		// Each key is in two sstables, so that its compaction must write a new one.
+		stalledKey := []byte{0xfe, 1}
+		otherKey := []byte{0xfe, 3}
+		for _, key := range [][]byte{stalledKey, otherKey, stalledKey, otherKey} {
+			must.Do(t, s.db.pebble.Set(key, []byte("value"), pebble.NoSync))
+			must.Do(t, s.db.pebble.Flush())
+		}
+
+		// Stall a compaction that, like an automatic one, has no slot of its own.
+		var isStalled atomic.Bool
+		release := make(chan struct{})
+		fs.inject(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && !isStalled.Swap(true) {
+				<-release
+			}
+			return nil
+		})
+		stalled := make(chan error)
+		go func() { stalled <- s.db.pebble.Compact(t.Context(), stalledKey, []byte{0xfe, 2}, false) }()
+		time.Sleep(time.Second)
+		if !isStalled.Load() {
+			t.Error("the first compaction has created no sstable")
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := s.db.compact(ctx, otherKey, []byte{0xfe, 4}); err != nil {
+			t.Errorf("the manual compaction has waited for the other one: %v", err)
+		}
+
+		close(release)
+		must.Do(t, <-stalled)
 	})
 }
 
