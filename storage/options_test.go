@@ -151,7 +151,7 @@ func TestOptions_MaxOpenFiles(t *testing.T) {
 	}
 }
 
-// With any number of processors, automatic compactions run concurrently only under a backlog.
+// With any number of processors, compactions run concurrently only under a backlog, or beside a manual one.
 func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		space := &fakeSpace{}
@@ -172,6 +172,9 @@ func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 		}
 
 		expect("without a backlog", 1)
+		s.db.manualCompactions.Add(1)
+		expect("during a manual compaction", 2)
+		s.db.manualCompactions.Add(-1)
 
 		space.free.Store(50)
 		refreshSpace(t, s, disk.SpaceLow)
