@@ -26,7 +26,7 @@ import (
 // releaseLevels maps each release in testdata to its format level.
 var releaseLevels = map[string]int{
 	"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7, "0.9.0": 8, "0.10.0": 9,
-	"0.11.0": 9,
+	"0.11.0": 9, "0.12.0": 9,
 }
 
 // settleDelay is ample virtual time for nodes to discover each other's new addresses and to agree

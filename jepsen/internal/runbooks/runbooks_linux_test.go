@@ -19,7 +19,7 @@ import (
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "3b09819a" // 0.11.0
+	previousCommit = "130b4a31" // 0.12.0
 	previousLevel  = 9
 )
 
