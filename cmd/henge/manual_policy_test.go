@@ -22,13 +22,13 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// runMoveToLWW runs the commands of docs/http.md that move the bucket "state" to lww, with dir in place of /backups. A
+// runMoveToLWW runs the commands of docs/backup.md that move the bucket "state" to lww, with dir in place of /backups. A
 // forgotten writer attempts a put as soon as the bucket has been dropped.
 func (s testShell) runMoveToLWW(dir string) (output string, err error) {
 	s.t.Helper()
-	block := regexp.MustCompile("(?s)\n## Moving a bucket to `lww`\n.*?```sh\n(.*?)```").FindStringSubmatch(readManualPage(s.t, "http.md"))
+	block := regexp.MustCompile("(?s)\n### Move a bucket to `lww`\n.*?```sh\n(.*?)```").FindStringSubmatch(readManualPage(s.t, "backup.md"))
 	if block == nil {
-		s.t.Fatal("http.md has no commands that move a bucket to lww")
+		s.t.Fatal("backup.md has no commands that move a bucket to lww")
 	}
 
 	const prelude = `henge() {

@@ -17,13 +17,13 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
-// readmeExamples holds the code of README.md.
+// readmeExamples holds the code of README.md, and the whole test under faults to which it links.
 type readmeExamples struct {
 	program  string     // a whole program with one node
 	options  string     // replaces its call of Open
-	query    string     // follows its Println
 	replicas [][]string // the arguments of each replica
-	labTest  string     // a whole test file
+	labStart string     // the body of a test that calls runService
+	labTest  string     // a whole test file, from docs/go.md
 	failure  string     // an excerpt of its output
 }
 
@@ -31,15 +31,17 @@ func readReadme(t *testing.T) readmeExamples {
 	t.Helper()
 	readme := string(must.Get(os.ReadFile("../../README.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readme, -1)
-	if len(blocks) != 4 {
-		t.Fatalf("README.md has %d Go examples, but this file tests 4", len(blocks))
-	}
-	failure := regexp.MustCompile("(?s)```\n(--- FAIL.*?)\n```").FindStringSubmatch(readme)
-	if failure == nil {
-		t.Fatal("README.md shows no failure of a test")
+	if len(blocks) != 3 {
+		t.Fatalf("README.md has %d Go examples, but this file tests 3", len(blocks))
 	}
 
-	examples := readmeExamples{program: blocks[0][1], options: blocks[1][1], query: blocks[2][1], labTest: blocks[3][1], failure: failure[1]}
+	goPage := string(must.Get(os.ReadFile("../../docs/go.md"))(t))
+	lab := regexp.MustCompile("(?s)```go\n(package main\n.*?)```.*?```\n(--- FAIL.*?)\n```").FindStringSubmatch(goPage)
+	if lab == nil {
+		t.Fatal("docs/go.md shows no test with its failure")
+	}
+
+	examples := readmeExamples{program: blocks[0][1], options: blocks[1][1], labStart: blocks[2][1], labTest: lab[1], failure: lab[2]}
 	for _, command := range regexp.MustCompile(`(?m)^go run \. (n\d .*)$`).FindAllStringSubmatch(readme, -1) {
 		examples.replicas = append(examples.replicas, strings.Fields(command[1]))
 	}
@@ -59,7 +61,7 @@ func (e readmeExamples) replicaProgram(t *testing.T) string {
 			t.Fatalf("README's program does not have the line %q once", line)
 		}
 	}
-	return strings.NewReplacer(imports, imports+"\"log/slog\"\n\"os\"\n", open, e.options, last, last+e.query+"select {}\n").Replace(e.program)
+	return strings.NewReplacer(imports, imports+"\"log/slog\"\n\"os\"\n", open, e.options, last, last+"select {}\n").Replace(e.program)
 }
 
 // buildProgram compiles the source of a main package against this module, and returns the executable's path.
@@ -97,7 +99,7 @@ func TestReadme_FirstProgram(t *testing.T) {
 	}
 }
 
-// With README's edits and commands, three replicas count together and find the order, and a restarted one continues.
+// With README's edits and commands, three replicas count together, and a restarted one continues.
 func TestReadme_EmbeddedCluster(t *testing.T) {
 	must.SkipUnlessLong(t)
 	examples, dir := readReadme(t), t.TempDir()
@@ -134,7 +136,26 @@ func TestReadme_EmbeddedCluster(t *testing.T) {
 	}
 }
 
-// README's test in the lab fails as shown when its replay command is run, and the same seed passes in a linearizable bucket.
+// labStartFile completes README's excerpt of a test in the lab, which replaces the %s.
+const labStartFile = `package main
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+func runService(ctx context.Context, _ *henge.Node) { <-ctx.Done() }
+
+func TestStart(t *testing.T) {
+%s}
+`
+
+// The manual's test in the lab fails as shown when its replay command is run, and the same seed passes in a linearizable
+// bucket. README's excerpt of such a test passes too.
 func TestReadme_LabTest(t *testing.T) {
 	must.SkipUnlessLong(t)
 	examples, dir := readReadme(t), t.TempDir()
@@ -143,8 +164,11 @@ func TestReadme_LabTest(t *testing.T) {
 	seatsFile, correctedFile := filepath.Join(dir, "seats_test.go"), filepath.Join(dir, "corrected_test.go")
 	must.Do(t, os.WriteFile(seatsFile, []byte(examples.labTest), 0o600))
 	must.Do(t, os.WriteFile(correctedFile, []byte(corrected), 0o600))
+	startFile := filepath.Join(dir, "start_test.go")
+	must.Do(t, os.WriteFile(startFile, fmt.Appendf(nil, labStartFile, examples.labStart), 0o600))
+
 	executable := filepath.Join(dir, "seats.exe")
-	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", executable, seatsFile, correctedFile).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", executable, seatsFile, correctedFile, startFile).CombinedOutput(); err != nil {
 		t.Fatalf("go test -c: %v\n%s", err, out)
 	}
 
@@ -157,10 +181,13 @@ func TestReadme_LabTest(t *testing.T) {
 	_, pattern, _ := strings.Cut(examples.failure, "-run ")
 	pattern = strings.Trim(pattern, "'")
 	if out, err := run(pattern); err == nil || !excerptPattern(examples.failure).MatchString(out) {
-		t.Errorf("the test ended with %v and printed:\n%s\nbut README shows:\n%s", err, out, examples.failure)
+		t.Errorf("the test ended with %v and printed:\n%s\nbut docs/go.md shows:\n%s", err, out, examples.failure)
 	}
 	if out, err := run(strings.Replace(pattern, "TestSeats", "TestCorrected", 1)); err != nil || out != "PASS\n" {
 		t.Errorf("with a linearizable bucket, the test ended with %v:\n%s", err, out)
+	}
+	if out, err := run(strings.Replace(pattern, "TestSeats", "TestStart", 1)); err != nil || out != "PASS\n" {
+		t.Errorf("README's excerpt ended with %v:\n%s", err, out)
 	}
 }
 
@@ -209,10 +236,10 @@ func startReadmeReplica(t *testing.T, executable, dir string, args []string) *re
 	return &readmeReplica{out: bufio.NewReader(out), kill: kill}
 }
 
-// readApples waits for the replica's count and for the result of its query, and returns the count.
+// readApples waits for the replica's count, and returns it.
 func (r *readmeReplica) readApples(t *testing.T) (apples int) {
 	t.Helper()
-	if _, err := fmt.Fscanf(r.out, "apples: %d\nopen: alice\n", &apples); err != nil {
+	if _, err := fmt.Fscanf(r.out, "apples: %d\n", &apples); err != nil {
 		t.Fatalf("cannot read the replica's output: %v", err)
 	}
 	return apples

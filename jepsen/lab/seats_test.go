@@ -22,7 +22,7 @@ import (
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
-// sellSeats is the service of the example in README.md, with the given kind of bucket.
+// sellSeats is the service of the example in docs/go.md, with the given kind of bucket.
 func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
 	if _, err := l.Node("n1").Process().OpenBucket(t.Context(), "seats", settings); err != nil {
 		t.Fatal(err)
