@@ -66,10 +66,10 @@
 //     maxUpdateWait. Otherwise a stream of puts would fail the batch's condition every time (quorum.go).
 //
 //  2. The writes that wait for a linearizable key share the next proposal, in order, instead of taking two round trips
-//     each. No write is decided before that proposal is chosen, because its result may depend on the others. Groups are
-//     paced, so that the key's history remembers their outcomes for long enough. A write that is in no group after half
-//     of its timeout fails, and has stored nothing. It reports overload only if a proposal has been chosen meanwhile
-//     (register_group.go).
+//     each. No write is decided before that proposal is chosen, because its result may depend on the others. Groups and
+//     single writes are paced, so that the key's history remembers their outcomes for long enough (register_pacing.go).
+//     A write that is in no group after half of its timeout fails, and has stored nothing. It reports overload only if a
+//     proposal has been chosen meanwhile (register_group.go).
 //
 //  3. Unconditional puts and document updates that wait for an ordinary key share one commit if they have the same
 //     quorum, so that the object is not stored and sent once per write. Each is applied in order, and checks its own
@@ -134,6 +134,7 @@
 //	quorum.go            a plain write; quorum_group.go has its group commit
 //	voted.go             a condition with one winner; single_replica.go has the case without a rival
 //	register.go          a linearizable key; register_group.go has its group commit, and register_read.go its reads
+//	register_pacing.go   the delay of writers that would overflow its history
 //	unit.go              a unit of puts; unit_queue.go forms one of single puts, and voted_unit.go has a unit of creates
 //
 //	retried.go           deadlines, the dates of pins, and the order of a resent batch
@@ -156,6 +157,6 @@
 //     linearizable_ballot_test.go and linearizable_rivals_test.go have competing coordinators.
 //   - Other writes: put_test.go, quorum_test.go and sloppy_quorum_test.go test plain writes, and conditional_test.go
 //     those with votes. ack_conditions_test.go runs every condition for an acknowledgement against every way to commit.
-//   - Contended keys: contention_test.go and turns_test.go.
+//   - Contended keys: contention_test.go, register_pacing_test.go and turns_test.go.
 //   - Units: unit_test.go, unit_acks_test.go, unit_create_test.go and unit_queue_test.go.
 package write

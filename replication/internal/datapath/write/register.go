@@ -316,7 +316,7 @@ func (r *registerWrite) applyWrite(w *Operation, current *causal.Object, nextDot
 	m.historyCutoff = r.writes.ClusterTime.HistoryCutoff()
 	p, err := m.propose()
 	if err != nil {
-		return p, nil, err
+		return p, nil, r.explainOverflow(w, err)
 	}
 
 	next, err := m.proposedObject(&p, r.proposer.Ballot().Stamp)
@@ -341,7 +341,12 @@ func (r *registerWrite) Replicate(ctx context.Context, w *Operation) (receipt re
 			queued.err = queued.proposal.verdict
 		}
 	})
-	return receipt, cmp.Or(err, r.proposal.verdict)
+	if err != nil {
+		return receipt, err
+	}
+
+	r.pace(ctx, w)
+	return receipt, r.proposal.verdict
 }
 
 // Current implements Attempt.

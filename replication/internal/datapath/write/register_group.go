@@ -90,8 +90,7 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 	case isWithdrawn && hasWaitedTooLong && !queued.hasAdvanced.Load():
 		return wp.stalledKeyError(w)
 	case isWithdrawn && hasWaitedTooLong:
-		wp.Counters.Overloads.Add(1)
-		return fmt.Errorf("%w: too many writes are waiting for %q in bucket %q", request.ErrOverload, w.Key.Key, w.Key.Bucket)
+		return wp.busyKeyError(w)
 	case isWithdrawn:
 	case err != nil:
 		w.Outcome.MarkUnknown()
@@ -142,11 +141,16 @@ func (r *registerWrite) claimGroup(w *Operation) {
 
 // outcomesNeededAt counts the entries of the history that a write with the given start must be able to search.
 func (r *registerWrite) outcomesNeededAt(start time.Time) int {
+	return r.outcomesSince(start.Add(-startMargin))
+}
+
+// outcomesSince counts the entries of the history whose writes started at the given time or later.
+func (r *registerWrite) outcomesSince(since time.Time) int {
 	if r.highest.Ballot() == 0 {
 		return 0
 	}
 	history := r.highest.Register.History
-	oldest := causal.StampOf(start.Add(-startMargin))
+	oldest := causal.StampOf(since)
 	first, _ := slices.BinarySearchFunc(history, oldest, func(o causal.Outcome, at causal.Stamp) int { return cmp.Compare(o.Start, at) })
 	return len(history) - first
 }
