@@ -31,7 +31,10 @@ jobs:
         env:
           HENGE_CI_BASE: ${{ github.event.pull_request.base.sha }}
           HENGE_CHROMIUM: google-chrome # preinstalled; Ubuntu's chromium package only installs a snap
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run kubernetes # the step above skips this drill, which needs root
+      # Without root, the step above skips the first two of these, and the network and disk faults of the third.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run kubernetes programs faults
+        env:
+          HENGE_CHROMIUM: google-chrome # programs needs the step tools
 
   platforms:
     strategy:
