@@ -126,12 +126,18 @@
 //
 //  4. The leader alone folds the old entries that share a path and an expiry, unless their actor is live or writing. Each
 //     increment then counts once. Those actors have no hint, and equal counters at the second comparison, so none has a later
-//     entry. Every duplicate of their increments precedes the cutoff, so the leader sees it. And the fold's dot changes the
+//     entry. Every duplicate of their increments precedes the cutoff, so the leader sees it. And the fold changes the
 //     digest, so no other fold begins until all replicas have this one. Only a later round drops the folded actors.
 //
 //  5. A fold undoes no removal or renewal. A replica that has removed or renewed the counters first meets their fold in a
 //     causal.Join, which drops the fold or gives it the renewal. The result covers the fold's dot, or has that dot with a
 //     later renewal, and so wins every further merge. A removal of only some of the counters leaves the whole fold.
+//
+//  6. A causal context does the same to a fold as to its counters, whichever of them its client has read. If the coordinator
+//     has the fold, a context that covers the counters replaces it (document.Knows). If it has the counters, the context
+//     covers them too, because their actors stay until all replicas have the fold. A write that removes them then drops the
+//     fold, by its context or by rule 5. A put that keeps them leaves an object whose version vector covers the fold, but a
+//     join does not take that for a removal: a fold supersedes its counters, so whoever stores one has not seen the fold.
 //
 // A grace period under twice causal.PinHorizon makes counter entries old after half of it, but never pins. A replica of
 // release 0.11.0 or older compares its whole digest, which never matches, so nothing is trimmed until all replicas of a key
@@ -154,7 +160,7 @@
 //
 // # Tests
 //
-// round_test.go and epoch_checks_test.go check the steps of a round. trim_test.go and lifetimes_test.go run trims, folds and
-// expiry on whole nodes, and lifetime_search_test.go in package write checks the decisions of task.go in every short
-// schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
+// round_test.go and epoch_checks_test.go check the steps of a round. trim_test.go, contexts_test.go and lifetimes_test.go
+// run trims, folds and expiry on whole nodes, and lifetime_search_test.go in package write checks the decisions of task.go in
+// every short schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
 package gc

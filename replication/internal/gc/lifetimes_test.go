@@ -19,11 +19,12 @@ import (
 
 // These tests replay on whole nodes the histories that the search of lifetimes in package write has found.
 
-// keyCluster is a cluster of three nodes with one key, whose GC rounds and writes the leader coordinates.
+// keyCluster is a cluster with one key, whose GC rounds and writes the leader coordinates.
 type keyCluster struct {
 	*nodetest.Cluster
 	key                   storage.Key
 	leader, second, third *nodetest.Node
+	fallbacks             []*nodetest.Node
 }
 
 var (
@@ -42,17 +43,22 @@ func withQuorumsOfOne(b ring.Bucket) ring.Bucket {
 
 func runWithKey(t *testing.T, bucket ring.Bucket, f func(t *testing.T, c keyCluster)) {
 	t.Helper()
-	nodetest.RunWithEnv(t, 3, nodetest.Env{Write: nodetest.AddLatency}, func(t *testing.T, c *nodetest.Cluster) {
+	runWithKeyOn(t, 3, bucket, f)
+}
+
+func runWithKeyOn(t *testing.T, nodes int, bucket ring.Bucket, f func(t *testing.T, c keyCluster)) {
+	t.Helper()
+	nodetest.RunWithEnv(t, nodes, nodetest.Env{Write: nodetest.AddLatency}, func(t *testing.T, c *nodetest.Cluster) {
 		must.Get(c.Nodes[0].CreateBucket(t.Context(), bucket))(t)
 		time.Sleep(time.Second)
 
 		key := storage.Key{Bucket: bucket.Name, Key: "k"}
 		state := c.Nodes[0].Agent.ClusterState()
 		var p []*nodetest.Node
-		for _, id := range state.Entry(key.Position().Partition(state.Partitions)).Serving {
+		for _, id := range state.PreferenceList(key.Position().Partition(state.Partitions)) {
 			p = append(p, c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n.Self == id })])
 		}
-		f(t, keyCluster{c, key, p[0], p[1], p[2]})
+		f(t, keyCluster{c, key, p[0], p[1], p[2], p[3:]})
 	})
 }
 
@@ -83,7 +89,7 @@ func (c keyCluster) stored(t *testing.T, n *nodetest.Node) *causal.Object {
 func (c keyCluster) incrementAcrossRestarts(t *testing.T, actors int, ttl time.Duration) {
 	t.Helper()
 	for range actors {
-		c.update(t, c.leader, `{"inc":{"n":10}}`, request.WriteOptions{W: request.All, TTL: ttl})
+		must.Get(c.leader.CoordinateOp(t.Context(), datapath.OpMerge, c.key, `{"inc":{"n":10}}`, request.WriteOptions{W: request.All, TTL: ttl}))(t)
 		c.restart(t, c.leader)
 	}
 }

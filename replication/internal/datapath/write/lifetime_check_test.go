@@ -14,7 +14,8 @@ import (
 //
 //  1. All orders of repairs lead to one readable result, which GC can collect once it has no value.
 //  2. Collection changes no read: the result is that of a cluster that has never collected.
-//  3. Writes that majorities have acknowledged in sequence have the same result as on a single server.
+//  3. Writes that majorities have acknowledged in sequence have the same result as on a single server, if their contexts
+//     come from replicas that had every acknowledged write.
 //  4. Among concurrent writes, a removed value never returns, and the latest write or renewal is not lost.
 //  5. A folded counter never returns. The replica that folds it has seen its actor's last entry, and every duplicate of
 //     its increment.
@@ -48,7 +49,7 @@ func (s *lifetimeSearch) violation(st *lifetimeState) string {
 			return "the result depends on the order of repairs"
 		case shown != s.show(all.uncollected, tick):
 			return "collection changes what is read"
-		case !s.isSloppy && shown != s.show(st.serial, tick):
+		case !s.isSloppy && !st.hasUsedStaleRead && shown != s.show(st.serial, tick):
 			return "sequential writes give another result than on a single server"
 		case st.showsRemovedValue(shown):
 			return "a removed value returns"

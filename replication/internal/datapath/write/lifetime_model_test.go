@@ -62,7 +62,11 @@ type lifetimeFacts struct {
 	round   lifetimeRound
 
 	clientRead lifetimePair   // the source of the client's causal context
+	numberRead string         // the field n, as that read has returned it
 	serialRead *causal.Object // what the client would have read from serial
+
+	// No single server returns what a replica has that has missed a write.
+	isReadStale, hasUsedStaleRead bool
 
 	// The checks compare the nodes with these.
 	serial                *causal.Object // the key on a single server that never restarts or collects

@@ -89,6 +89,13 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 		inc   = &lifetimeWrite{op: datapath.OpMerge, body: `{"inc":{"n":#}}`}
 		reset = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"n":0}}`}
 
+		// These have the context of the client's read.
+		keepN   = lifetimeWrite{op: datapath.OpPut, body: `{"n":@,"$":"$"}`}.withContext()
+		changeN = lifetimeWrite{op: datapath.OpPut, body: `{"n":#00}`}.withContext()
+		omitN   = lifetimeWrite{op: datapath.OpPut, body: `{"$":"$"}`}.withContext()
+		dropN   = lifetimeWrite{op: datapath.OpMerge, body: `{"drop":["n"]}`}.withContext()
+		edits   = writes{keepN, changeN, omitN, dropN, del.withContext()}
+
 		counters         = slices.Repeat(writes{inc}, 5) // the fewest that GC folds
 		expiringCounters = slices.Repeat(writes{inc.short()}, 5)
 	)
@@ -159,6 +166,10 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: counters, kinds: writes{inc, reset, del}, budget: budget{writes: 2, rounds: 2, messages: 1}},
 		{name: "fold-context", bucket: fields, reaches: gcFold,
 			prefix: counters, kinds: writes{add, del.withContext()}, budget: budget{writes: 2, rounds: 2, restarts: 1}},
+		{name: "fold-edits", isQuick: true, growsWhenFull: true, bucket: fields, reaches: gcFold,
+			prefix: counters, kinds: edits, budget: budget{writes: 2, rounds: 2}},
+		{name: "fold-edits-sloppy", isQuick: true, growsWhenFull: true, bucket: fields, isSloppy: true, reaches: gcFold,
+			prefix: counters, kinds: edits, budget: budget{writes: 1, rounds: 2}},
 		{name: "fold-sloppy", isQuick: true, growsWhenFull: true, bucket: fields, isSloppy: true, sharesHints: true, reaches: gcFold,
 			prefix: counters, kinds: writes{inc}, budget: budget{writes: 2, rounds: 1, restarts: 1}},
 		{name: "fold-documents", bucket: documents, reaches: gcFold,
@@ -170,6 +181,8 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put}, kinds: writes{put, del, put.withContext()}, budget: budget{writes: 2, rounds: 1, messages: 1}},
 		{name: "siblings-sloppy", isQuick: true, growsWhenFull: true, bucket: siblings, usage: keyInUse, isSloppy: true, reaches: gcTrim,
 			prefix: writes{put}, kinds: writes{put, del}, budget: budget{writes: 2, rounds: 1}},
+		{name: "siblings-edits", bucket: siblings, usage: keyInUseOrAtRest, isSloppy: true, reaches: gcTrim,
+			prefix: writes{put, put}, kinds: writes{put, put.withContext(), del.withContext()}, budget: budget{writes: 2, rounds: 2}},
 		{name: "siblings-failover", isQuick: true, growsWhenFull: true, bucket: siblings, usage: keyInUse, reaches: gcTrim,
 			prefix: writes{put}, kinds: writes{put, put.burst()}, budget: budget{writes: 2, ticks: 1, rounds: 1, failovers: 1}},
 		{name: "siblings-purged", bucket: siblings, usage: keyInUseOrAtRest, reaches: gcPurge,
@@ -178,6 +191,8 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put.long()}, kinds: writes{put.long().burst(), del, renew.long()}, budget: budget{writes: 2, ticks: 1, rounds: 2, messages: 1}},
 		{name: "fields", isQuick: true, bucket: fields, usage: keyInUse, reaches: gcTrim,
 			prefix: writes{setFG}, kinds: writes{setFG, dropF, put}, budget: budget{writes: 2, rounds: 1, messages: 1}},
+		{name: "fields-edits", bucket: fields, usage: keyInUseOrAtRest, isSloppy: true, reaches: gcTrim,
+			prefix: writes{inc, setFG, reset}, kinds: append(writes{setFG}, edits...), budget: budget{writes: 2, rounds: 1}},
 		{name: "fields-failover", growsWhenFull: true, bucket: fields, usage: keyInUse, reaches: gcTrim,
 			prefix: writes{setFG}, kinds: writes{setF, setFG.burst(), dropF}, budget: budget{writes: 2, ticks: 1, rounds: 1, failovers: 1}},
 
@@ -195,6 +210,18 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: counters, kinds: writes{inc}, budget: budget{writes: 2, ticks: 1, rounds: 1, restarts: 1}},
 		{name: "counters-failover", growsWhenFull: true, bucket: fields, usage: keyInUse, reaches: gcFold,
 			prefix: counters, kinds: writes{inc, inc.burst()}, budget: budget{writes: 2, ticks: 1, rounds: 1, restarts: 1, failovers: 1}},
+		{name: "counters-edits", isQuick: true, growsWhenFull: true, bucket: fields, usage: keyInUse, reaches: gcFold,
+			prefix: counters, kinds: edits, budget: budget{writes: 2, rounds: 2}},
+		{name: "counters-edits-increments", bucket: fields, usage: keyInUse, reaches: gcFold,
+			prefix: counters, kinds: writes{inc, keepN}, budget: budget{writes: 3, rounds: 2}},
+		{name: "counters-edits-hint", bucket: fields, usage: keyInUse, reaches: gcFold,
+			prefix: counters, kinds: writes{keepN, changeN}, budget: budget{writes: 2, rounds: 2, messages: 1}},
+		{name: "counters-edits-sloppy", isQuick: true, growsWhenFull: true, bucket: fields, usage: keyInUse, isSloppy: true, reaches: gcFold,
+			prefix: counters, kinds: append(writes{inc}, edits...), budget: budget{writes: 1, rounds: 2}},
+		{name: "counters-edits-renewal", bucket: fields, usage: keyInUse, reaches: gcFold,
+			prefix: expiringCounters, kinds: writes{keepN, keepN.short(), keepN.long(), touch.long()}, budget: budget{writes: 2, ticks: 1, rounds: 1}},
+		{name: "counters-edits-documents", bucket: documents, usage: keyInUseOrAtRest, reaches: gcFold,
+			prefix: expiringCounters, kinds: writes{keepN.long(), changeN.long(), dropN}, budget: budget{writes: 2, ticks: 1, rounds: 2}},
 		{name: "counters-retry", isQuick: true, bucket: fields, usage: keyInUse, isSloppy: true, reaches: gcFold,
 			prefix: counters, kinds: writes{inc}, budget: budget{writes: 3, rounds: 1, retries: 1}},
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,8 @@ import (
 
 // This file has the writes of the search of lifetimes, and their steps in a bucket that is not linearizable.
 
-// A lifetimeWrite is a kind of request. In its body, $ is the write's name, and # is a power of ten that identifies it.
+// A lifetimeWrite is a kind of request. In its body, $ is the write's name, # is a power of ten that identifies it, and @ is
+// the number n as the client has read it.
 type lifetimeWrite struct {
 	op, body   string
 	ttl        time.Duration
@@ -87,6 +89,7 @@ type lifetimeInput struct {
 	kind               *lifetimeWrite
 	stored, read, seen *causal.Object // seen is the source of the client's causal context
 	missed             *causal.Object // if set, the write is the follow-up for the versions in this object
+	number             string         // see lifetimeFacts.numberRead
 	actor              causal.Actor
 	index              int8 // the writes count from 0, and those of the prefix are negative
 	delay              int8 // this attempt is dated like the write that many places later
@@ -106,7 +109,7 @@ func (s *lifetimeSearch) bucketOf(generation int8) ring.Bucket {
 func (s *lifetimeSearch) requestOf(in lifetimeInput) *writeRequest {
 	start := timeOfWrite(in.now, in.index)
 	amount := int(math.Pow10(rankOfWrite(in.index)))
-	body := strings.NewReplacer("$", nameOfWrite(in.index), "#", fmt.Sprint(amount)).Replace(in.kind.body)
+	body := strings.NewReplacer("$", nameOfWrite(in.index), "#", fmt.Sprint(amount), "@", in.number).Replace(in.kind.body)
 	req := &writeRequest{op: in.kind.op, value: []byte(body), opID: causal.NewOpID("", fmt.Sprint(in.index), "", nil), start: causal.StampOf(start)}
 
 	if in.kind.ttl != 0 {
@@ -123,6 +126,16 @@ func (s *lifetimeSearch) requestOf(in lifetimeInput) *writeRequest {
 		}
 	}
 	return req
+}
+
+var numberField = regexp.MustCompile(`"n":(\d+)`)
+
+// numberIn returns the field n of a document, or "0" if there is none.
+func numberIn(shown string) string {
+	if match := numberField.FindStringSubmatch(shown); match != nil {
+		return match[1]
+	}
+	return "0"
 }
 
 func (s *lifetimeSearch) mutationOf(in lifetimeInput) mutation {
@@ -227,6 +240,28 @@ func (s *lifetimeSearch) writeSteps(st *lifetimeState, visit func(lifetimeState)
 			}
 		}
 	}
+	s.fallbackReadSteps(st, visit)
+}
+
+// fallbackReadSteps run a write with a causal context on a fallback that has first read one replica, as it does for a
+// document. No repair can stand for that read.
+func (s *lifetimeSearch) fallbackReadSteps(st *lifetimeState, visit func(lifetimeState)) {
+	if !s.isSloppy || !hasDocuments(s.bucket) {
+		return
+	}
+
+	for i, n := range st.replicas() {
+		read := *st
+		if !s.receive(&read.nodes[lifetimeFallback], n) {
+			continue
+		}
+		for _, kind := range s.kinds {
+			if kind.hasContext && s.canCoordinate(&read, lifetimeFallback, kind) {
+				next := read.after("the fallback reads n%d, and stores: %v", i, kind)
+				s.finishWrite(next, read.inputFor(lifetimeFallback, kind), lifetimeFallback, lifetimeFallback, visit)
+			}
+		}
+	}
 }
 
 func (s *lifetimeSearch) writableNodes() int {
@@ -236,7 +271,8 @@ func (s *lifetimeSearch) writableNodes() int {
 	return lifetimeReplicas
 }
 
-// clientReadSteps give the client the one causal context that all its later writes use.
+// clientReadSteps give the client the one causal context that all its later writes use. Like a listing, a get with r=1 or a
+// feed's event, it comes from any one replica, and repairs nothing.
 func (s *lifetimeSearch) clientReadSteps(st *lifetimeState, visit func(lifetimeState)) {
 	usesContext := slices.ContainsFunc(s.kinds, func(w *lifetimeWrite) bool { return w.hasContext })
 	if !usesContext || st.clientRead.actual != nil {
@@ -244,10 +280,12 @@ func (s *lifetimeSearch) clientReadSteps(st *lifetimeState, visit func(lifetimeS
 	}
 
 	for i, n := range st.replicas() {
-		if n.actual != nil && n.isCurrent {
+		if n.actual != nil {
 			next := st.after("the client reads n%d", i)
 			next.clientRead = n.lifetimePair
+			next.numberRead = numberIn(s.show(n.actual, st.now))
 			next.serialRead = st.serial
+			next.isReadStale = !n.isCurrent && !s.isSloppy
 			visit(next)
 		}
 	}
@@ -335,7 +373,7 @@ func (s *lifetimeSearch) retrySteps(st *lifetimeState, visit func(lifetimeState)
 func (st *lifetimeState) inputFor(coordinator int, kind *lifetimeWrite) lifetimeInput {
 	n := &st.nodes[coordinator]
 	actor := cmp.Or(n.actor, causal.Actor(lifetimeHintActor+st.written))
-	return lifetimeInput{kind: kind, actor: actor, index: st.written, now: st.now, generation: n.generation}
+	return lifetimeInput{kind: kind, number: st.numberRead, actor: actor, index: st.written, now: st.now, generation: n.generation}
 }
 
 // store applies a write to both objects of a node, and reports whether it has succeeded. If not, st must be discarded.
@@ -398,6 +436,7 @@ func (s *lifetimeSearch) recordWrite(st *lifetimeState, in lifetimeInput, stored
 	st.written++
 
 	if !s.isSloppy {
+		st.hasUsedStaleRead = st.hasUsedStaleRead || in.kind.hasContext && st.isReadStale
 		in.stored = st.serial
 		in.seen = st.serialRead
 		in.actor = lifetimeSerialActor
