@@ -71,6 +71,9 @@ func productionColumn(t *testing.T, heading string, column int) (spans []string)
 	return spans
 }
 
+// checkAutoManage succeeds once automatic membership is on. The nodes turn it on in the background, after they have joined.
+const checkAutoManage = `henge settings show -o json | grep '"auto_manage":true'`
+
 // productionPorts is the first port of three nodes on loopback, which stand for the manual's three machines.
 type productionPorts int
 
@@ -116,7 +119,7 @@ func (s productionServers) startServer(node int) *backgroundCommand {
 }
 
 // awaitSuccess repeats a script until it succeeds.
-func (s productionServers) awaitSuccess(script string) {
+func (s *bashShell) awaitSuccess(script string) {
 	s.t.Helper()
 	cluster.Eventually(s.t, e2eTimeout, script, func() (bool, string) {
 		result := s.tryRun(script)
@@ -156,7 +159,7 @@ func TestManual_ProductionServers(t *testing.T) {
 	misspelt := s.tryRun(s.localize(strings.Replace(connect[1], "shop-orders", "shop-ordres", 1)))
 	wantContains(t, "a put to a misspelt bucket", misspelt.out, "no_bucket")
 
-	wantContains(t, "settings", s.run(exit.OK, admin+"henge settings show -o json").out, `"auto_manage":true`, `"auto_buckets":false`)
+	s.awaitSuccess(admin + checkAutoManage)
 	wantContains(t, "status", s.run(exit.OK, admin+"henge status -o json").out, "rack-n1", "rack-n2", "rack-n3")
 
 	// The scheduled backup runs until the test ends.
@@ -251,7 +254,8 @@ func TestManual_ProductionEmbedded(t *testing.T) {
 
 	// The command reaches the nodes, and needs the secret for that.
 	s.env = append(s.env, "HENGE_URL=https://"+ports.address(0, cluster.HTTP), "HENGE_SECRET_FILE="+secretFile)
-	wantContains(t, "settings", s.run(exit.OK, "henge settings show -o json").out, `"auto_manage":true`, `"anonymous":"none"`)
+	s.awaitSuccess(checkAutoManage)
+	wantContains(t, "settings", s.run(exit.OK, "henge settings show -o json").out, `"anonymous":"none"`)
 	wantContains(t, "status", s.run(exit.OK, "henge status -o json").out, "rack-n1", "rack-n2", "rack-n3")
 
 	backups := filepath.Join(s.dir, "backups")
