@@ -11,10 +11,10 @@ require (
 	github.com/cockroachdb/pebble/v2 v2.1.7
 	github.com/coreos/go-systemd/v22 v22.7.0
 	github.com/getkin/kin-openapi v0.153.0
-	github.com/go-ini/ini v1.67.0
+	github.com/go-ini/ini v1.67.0 // v1.67.3 cannot be installed under this path, because its module is now gopkg.in/ini.v1
 	github.com/google/go-cmp v0.7.0
 	github.com/hashicorp/memberlist v0.6.0 // v0.7.0 breaks programs that import hashicorp/raft; see ring/gossip/message.go
-	github.com/minio/minio-go/v7 v7.1.0
+	github.com/minio/minio-go/v7 v7.1.0 // v7.2.1 and later would add their linter's 200 modules to the module graph of every embedder
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/common v0.72.0
 	github.com/prometheus/procfs v0.22.0

@@ -84,6 +84,12 @@ func New(location string, o Options) (*Store, error) {
 	}
 	client.SetS3EnableDualstack(isDualStack(*endpoint))
 
+	// The client replaces an AWS host by an entry of its own list, or by that of us-east-1 if the list lacks the region.
+	// This setting only makes it keep a given host, but the client rejects it for a bucket with a dot in its name.
+	if isRegionalHost(*endpoint) && !strings.Contains(bucket, ".") {
+		client.SetS3TransferAccelerate(endpoint.Host)
+	}
+
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
@@ -97,6 +103,11 @@ func isOrigin(u *url.URL) bool {
 // region prefers the region in an AWS host name to AWS_REGION, because the client replaces the host with that of its region.
 func (o Options) region(endpoint url.URL) string {
 	return cmp.Or(s3utils.GetRegionFromURL(endpoint), o.getenv("AWS_REGION", "AWS_DEFAULT_REGION"))
+}
+
+// isRegionalHost reports whether the user chose the ordinary host of an AWS region, such as s3.eu-west-1.amazonaws.com.
+func isRegionalHost(endpoint url.URL) bool {
+	return strings.HasPrefix(endpoint.Host, "s3.") && s3utils.GetRegionFromURL(endpoint) != ""
 }
 
 // isDualStack reports whether the user chose an AWS host with IPv6, to which the client would otherwise always switch.

@@ -15,6 +15,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/backup"
 	"github.com/hengedb/henge/internal/must"
@@ -129,6 +130,34 @@ func TestOptions_Region(t *testing.T) {
 	} {
 		if got := fmt.Sprint(o.region(url.URL{Host: host}), " ", isDualStack(url.URL{Host: host})); got != want {
 			t.Errorf("%s: got the region and dual stack %s, want %s", host, got, want)
+		}
+	}
+}
+
+// Requests go to the host of the chosen AWS region, also if the S3 library does not know it. Presigning computes the address
+// of a request without sending one.
+func TestNew_AddressesRegion(t *testing.T) {
+	for _, c := range []struct{ endpoint, bucket, wantHost, wantRegion string }{
+		{"s3.xx-north-9.amazonaws.com", "backups", "backups.s3.xx-north-9.amazonaws.com", "xx-north-9"},
+		{"s3.dualstack.xx-north-9.amazonaws.com", "backups", "backups.s3.dualstack.xx-north-9.amazonaws.com", "xx-north-9"},
+		{"s3.cn-south-9.amazonaws.com.cn", "backups", "backups.s3.cn-south-9.amazonaws.com.cn", "cn-south-9"},
+
+		// These have never depended on the library's list, or are in it.
+		{"s3.eu-west-1.amazonaws.com", "backups", "backups.s3.eu-west-1.amazonaws.com", "eu-west-1"},
+		{"s3.eu-west-1.amazonaws.com:443", "backups", "backups.s3.eu-west-1.amazonaws.com", "eu-west-1"},
+		{"s3.eu-west-1.amazonaws.com", "shop.backups", "s3.eu-west-1.amazonaws.com", "eu-west-1"},
+		{"s3-eu-west-1.amazonaws.com", "backups", "backups.s3.eu-west-1.amazonaws.com", "eu-west-1"},
+		{"s3-fips.us-west-2.amazonaws.com", "backups", "backups.s3-fips.us-west-2.amazonaws.com", "us-west-2"},
+		{"s3.amazonaws.com", "backups", "backups.s3.us-east-2.amazonaws.com", "us-east-2"},
+		{"s3.example.com", "backups", "s3.example.com", "us-east-2"},
+	} {
+		o := Options{Endpoint: "https://" + c.endpoint, Environ: append([]string{"AWS_REGION=us-east-2"}, testEnviron()...)}
+		store := must.Get(New(Scheme+c.bucket, o))(t)
+		address := must.Get(store.client.PresignedGetObject(t.Context(), c.bucket, "file", time.Minute, nil))(t)
+
+		scope := address.Query().Get("X-Amz-Credential")
+		if address.Host != c.wantHost || !strings.Contains(scope, "/"+c.wantRegion+"/") {
+			t.Errorf("%s at %s: got the host %s and the scope %s, want %s in %s", c.bucket, c.endpoint, address.Host, scope, c.wantHost, c.wantRegion)
 		}
 	}
 }
