@@ -123,7 +123,7 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 
 	a.history.add(state)
 	a.setLocalLocked(next)
-	a.opts.Logger.Info("cluster state adopted", slog.String("document", state.Name().String()))
+	a.opts.Logger.Debug("cluster state adopted", slog.String("document", state.Name().String()))
 	a.notifyAdoptedLocked(state)
 	return a.installed, nil
 }

@@ -39,11 +39,53 @@ func (n *Node) onStateAdopted(state *ring.State) {
 	}
 	n.logIfLeft(state)
 	n.checkRemovalTime(state)
-	if n.formatLevel != 0 && state.Format > n.formatLevel {
-		n.opts.Logger.Warn("cluster format level raised; older versions that do not support it can no longer join", slog.Int("level", state.Format))
+	n.logChanges(state)
+}
+
+// logChanges logs what a new cluster state means to an operator. A layout change creates dozens of states, most of which
+// only advance the transfer of partitions.
+func (n *Node) logChanges(state *ring.State) {
+	log := n.opts.Logger
+	log.Debug("cluster state in use", slog.String("document", state.Name().String()))
+
+	previous := n.previous
+	n.previous = state
+	if previous == nil {
+		log.Info("cluster members", slog.String("names", ring.NamesOf(state.Members)))
+		return
 	}
-	n.formatLevel = state.Format
-	n.opts.Logger.Info("cluster state in use", slog.String("document", state.Name().String()))
+	if state.Format > previous.Format {
+		log.Warn("cluster format level raised; older versions that do not support it can no longer join", slog.Int("level", state.Format))
+	}
+
+	if changes := describeMemberChanges(previous, state); len(changes) > 0 {
+		log.Info("cluster members changed", changes...)
+	}
+	if previous.Change != nil && state.Change == nil {
+		log.Info("layout change finished", slog.Int("members", len(state.Members)))
+	}
+}
+
+// describeMemberChanges returns a log attribute for each kind of change between two states, with the members' names.
+func describeMemberChanges(previous, state *ring.State) (attrs []any) {
+	add := func(key string, members []ring.Member, matches func(ring.Member) bool) {
+		members = slices.DeleteFunc(slices.Clone(members), func(m ring.Member) bool { return !matches(m) })
+		if len(members) > 0 {
+			attrs = append(attrs, slog.String(key, ring.NamesOf(members)))
+		}
+	}
+	hasBecome := func(going ring.Going) func(ring.Member) bool {
+		return func(m ring.Member) bool {
+			before, _ := previous.Member(m.ID)
+			return m.Going == going && before.Going != going
+		}
+	}
+
+	add("added", state.Members, func(m ring.Member) bool { return !previous.IsMember(m.ID) })
+	add("leaving", state.Members, hasBecome(ring.Leaves))
+	add("expelled", state.Members, hasBecome(ring.Expelled))
+	add("removed", previous.Members, func(m ring.Member) bool { return !state.IsMember(m.ID) })
+	return attrs
 }
 
 // logIfLeft explains, once per start, why a decommissioned node is not ready.

@@ -91,11 +91,10 @@ type Node struct {
 	rejoin      rejoinNote // immutable after New
 	markers     rejoinMarkers
 
-	// formatLevel is the version of the wire and disk formats in the last adopted cluster state, or 0 before the first.
-	// Only onStateAdopted accesses it.
-	formatLevel int
-	hasLeft     bool      // that state lists this node as decommissioned
-	expelledBy  ring.Name // the cluster state that expelled this node in an earlier run; zero if none
+	// previous is the last adopted cluster state, or nil before the first. Only onStateAdopted accesses it.
+	previous   *ring.State
+	hasLeft    bool      // that state lists this node as decommissioned
+	expelledBy ring.Name // the cluster state that expelled this node in an earlier run; zero if none
 
 	versionAtStart        uint64 // of the stored cluster state; immutable after New
 	wasLeavingAtStart     atomic.Bool
