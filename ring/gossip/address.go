@@ -3,6 +3,7 @@ package gossip
 import (
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/hengedb/henge/ring"
 )
@@ -23,6 +24,11 @@ func (g *Gossip) At(addr string) (self, other bool) {
 		}
 	}
 	return self, other
+}
+
+// CanResolve reports whether the host of a gossip address is an IP address, or a name that has one.
+func (g *Gossip) CanResolve(addr string) bool {
+	return slices.ContainsFunc(g.resolveSeed(g.ctx, addr), func(at string) bool { return ipOf(at).IsValid() })
 }
 
 // isLoopbackAlias reports whether the first address is a loopback address with the same port as the second, which is

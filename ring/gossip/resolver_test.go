@@ -47,6 +47,23 @@ func (d *testDNS) lookup(ctx context.Context, host string) (ips []net.IPAddr, er
 
 func withDNS(d *testDNS) func(*Options) { return func(o *Options) { o.lookup = d.lookup } }
 
+// An address resolves if it has an IP address, whether or not a node listens there.
+func TestResolver_CanResolve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dns := &testDNS{}
+		dns.set("replicas", "10.0.0.1")
+		dns.set("stopped", "10.0.0.9")
+		w := newTestCluster(t)
+		w.startAll(1, withSeeds("replicas:7422"), withDNS(dns))
+
+		for addr, want := range map[string]bool{"stopped:7422": true, "stopped": true, "10.0.0.9:7422": true, "unknown:7422": false} {
+			if got := w.open[1].CanResolve(addr); got != want {
+				t.Errorf("CanResolve(%q) = %v", addr, got)
+			}
+		}
+	})
+}
+
 // Nodes find each other by name although every lookup takes longer than a round waits for it, as it does if the first
 // name server is down. The rounds do not multiply the lookups.
 func TestResolver_SlowNameServer(t *testing.T) {

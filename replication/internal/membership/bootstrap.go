@@ -308,6 +308,8 @@ type addressResolver interface {
 	// At reports whether the gossip address addr, which may contain a host name, belongs to this process (isSelf) or to
 	// a known peer (other).
 	At(addr string) (isSelf, other bool)
+	// CanResolve reports whether addr has an IP address.
+	CanResolve(addr string) bool
 }
 
 // firstSeedWaitReason returns "" if this node is the first seed in Options.Join, and thus the node that bootstraps the
@@ -321,6 +323,11 @@ func (n *Node) firstSeedWaitReason(peers []ring.Peer) string {
 	other := !isSelf && slices.ContainsFunc(peers, func(p ring.Peer) bool { return p.Gossip == first })
 	if l, ok := n.parts.Members.(addressResolver); ok && !isSelf && !other {
 		isSelf, other = l.At(first)
+
+		// The name may be this node's own, as while DNS still caches that a new pod does not exist, so give no advice.
+		if !isSelf && !other && !l.CanResolve(first) {
+			return fmt.Sprintf("; %s, the first %s address, does not resolve", first, n.optionName("Join"))
+		}
 	}
 	switch {
 	case isSelf:

@@ -91,6 +91,27 @@ func (l slowResolver) At(string) (isSelf, other bool) {
 	return false, false
 }
 
+func (slowResolver) CanResolve(string) bool { return true }
+
+// emptyResolver is an addressResolver that knows no name.
+type emptyResolver struct{ Members }
+
+func (emptyResolver) At(string) (isSelf, other bool) { return false, false }
+func (emptyResolver) CanResolve(string) bool         { return false }
+
+// A first seed whose name does not resolve may be running, so the reason does not advise starting it.
+func TestBootstrap_FirstSeedDoesNotResolve(t *testing.T) {
+	withBareNode(t, nil, func(t *testing.T, n *Node) {
+		n.opts.Init, n.opts.Expect, n.opts.Join = false, 3, []string{"first:7422"}
+		n.parts.Members = emptyResolver{}
+
+		n.maybeBootstrap([]ring.Peer{{ID: n.opts.Store.NodeID(), RPC: "n1:1"}})
+		if want := "1 of 3 nodes found; first:7422, the first Options.Join address, does not resolve"; n.WaitReason() != want {
+			t.Errorf("the wait reason is %q, want %q", n.WaitReason(), want)
+		}
+	})
+}
+
 func TestBootstrap_NoWaitReasonOnceJoined(t *testing.T) {
 	withBareNode(t, nil, func(t *testing.T, n *Node) {
 		n.opts.Init, n.opts.Expect, n.opts.Join = false, 3, []string{"first:7422"}
