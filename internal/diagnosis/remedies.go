@@ -153,11 +153,7 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 		vb.addTodo(humanize.ShellCommand("henge", "layout", "force", "--lost", strings.Join(refs, ",")),
 			"%sforce a layout without %s. This can lose data; the command shows what is at risk and asks for confirmation.", ifLost, humanize.Plural(len(lost), "it", "them"))
 	case vb.local.Changing:
-		for i, m := range lost {
-			if m.Awaited {
-				vb.addTodo(vb.amendCommand(m, refs[i]), "The layout change waits for %s. If it is permanently lost, continue without it:", m.Name)
-			}
-		}
+		vb.adviseAmendments(lost, waiting)
 	case len(vb.outages.wiped) > 0 && !isExpulsionStaged: // suggest rebuilding nodes with lost disks before replacing other nodes
 		vb.adviseRebuild()
 	case len(vb.Layout.Staged) > 0:
@@ -193,13 +189,44 @@ func pairByName(gone []request.MemberStatus, waiting []request.Stranger) []reque
 	return waiting
 }
 
-// amendCommand returns the command that continues a layout change without a lost member, or with its new disk.
-func (vb *verdictBuilder) amendCommand(lost request.MemberStatus, ref string) string {
-	args := []string{"henge", "layout", "amend", ref}
-	if i := slices.IndexFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Former == lost.ID }); i >= 0 {
-		args = append(args, "--with", vb.local.Strangers[i].ID.String())
+// adviseAmendments explains how to continue a layout change without the lost members that it waits for. The commands
+// work in the order of their printing: each names a replacement if ring.State.Amended would otherwise reject it.
+func (vb *verdictBuilder) adviseAmendments(lost []request.MemberStatus, waiting []request.Stranger) {
+	staying := 0
+	for _, m := range vb.local.Members {
+		staying += boolToInt(m.Going == "")
 	}
-	return humanize.ShellCommand(args...)
+
+	// A cluster that is still growing towards its replication factor need only keep its number of replicas.
+	minStaying := vb.local.Replicas
+	if len(vb.Layout.Replicas) > 0 {
+		minStaying = min(minStaying, len(vb.Layout.Replicas[0]))
+	}
+
+	const ifLost = "The layout change waits for %s. If it is permanently lost, "
+	for _, m := range lost {
+		if !m.Awaited {
+			continue
+		}
+		staying -= boolToInt(m.Going == "")
+
+		args := []string{"henge", "layout", "amend", vb.nodeArg(m.ID, m.Name)}
+		newDisk := slices.IndexFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Former == m.ID })
+		switch {
+		case newDisk >= 0:
+			args = append(args, "--with", vb.local.Strangers[newDisk].ID.String())
+			staying++
+		case staying >= minStaying:
+		case len(waiting) > 0:
+			args = append(args, "--with", vb.nodeArg(waiting[0].ID, waiting[0].Name))
+			waiting = waiting[1:]
+			staying++
+		default:
+			vb.addTodo("", ifLost+"start a new node that joins the others, then check the status again.", m.Name)
+			continue
+		}
+		vb.addTodo(humanize.ShellCommand(args...), ifLost+"continue without it:", m.Name)
+	}
 }
 
 // ReplaceCommand returns the command that stages the replacement of a permanently lost member.

@@ -94,7 +94,7 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		vb.explainSingleCopy()
 		vb.explainHintBacklog()
 		for _, name := range vb.Layout.Left { // not a todo, because every decommission would then raise an alert
-			vb.addReason("%s has left the cluster: stop it, or add it again (%s).", name, humanize.ShellCommand("henge", "layout", "stage", "add", name))
+			vb.addReason("%s has left the cluster: stop it, or add it again (%s).", name, withApply([]string{humanize.ShellCommand("henge", "layout", "stage", "add", name)}))
 		}
 		if change := vb.Layout.Change; change != nil && change.Paused { // not a todo, because the operator chose it
 			vb.addReason("The layout change is paused: to continue, run henge layout resume.")

@@ -265,6 +265,22 @@ func TestVerdict_Incidents(t *testing.T) {
 			}}, served, "n4 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{"Start n4 again: it will catch up on missed writes.", "The layout change waits for n4. If it is permanently lost, continue without it: henge layout amend n4"},
 		},
+		"a leave needs a replacement for a dead node": {
+			incident{testCluster{nodes: 4, down: down(4)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
+				first.Changing, first.Members[0].Going, first.Members[3].Awaited = true, ring.Leaves, true
+				first.Strangers = []request.Stranger{{ID: 5, Name: "n5", State: request.StrangerWaits}}
+			}}, served, "n4 has been down since 03:04. If one more fails, 1 of 4 partitions cannot be read or written; " + noMajority,
+			[]string{"Start n4 again: it will catch up on missed writes.", "The layout change waits for n4. If it is permanently lost, continue without it: henge layout amend n4 --with n5"},
+		},
+		"a leave has no replacement for a dead node": {
+			incident{testCluster{nodes: 4, down: down(4)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
+				first.Changing, first.Members[0].Going, first.Members[3].Awaited = true, ring.Leaves, true
+			}}, served, "n4 has been down since 03:04. If one more fails, 1 of 4 partitions cannot be read or written; " + noMajority,
+			[]string{
+				"Start n4 again: it will catch up on missed writes.",
+				"The layout change waits for n4. If it is permanently lost, start a new node that joins the others, then check the status again.",
+			},
+		},
 		"a layout change is paused": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, _ []request.NodeView, l *request.Layout) {
 				first.Changing = true

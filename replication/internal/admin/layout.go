@@ -352,11 +352,7 @@ func (v *changeView) describeUnresponsive(m ring.Member) string {
 	if p := v.transfers[m.ID]; p.incoming+p.outgoing > 0 || m.Going == ring.Leaves {
 		text += ", and the change is waiting for it"
 		if downtime > amendAdviceDelay && !v.state.Settings.AutoManage { // with that setting, the status says whether to act
-			ref := m.Name
-			if _, err := v.op.findMember(v.state, ref); err != nil {
-				ref = m.ID.String() // the name is ambiguous
-			}
-			text += "; if it is permanently lost, run " + humanize.ShellCommand("henge", "layout", "amend", ref) + "; henge status says what to check first"
+			text += "; if it is permanently lost, henge status says how to continue without it"
 		}
 	}
 	return text

@@ -118,7 +118,7 @@ func TestLayoutProgress_ReportsWaitReasons(t *testing.T) {
 			t.Errorf("unresponsive new replica is not reported: %q", change.Waiting)
 		}
 		time.Sleep(time.Minute)
-		if change, _ = c.changeProgress(c.nodes[0]); !anyContainsAll(change.Waiting, "n3", "waiting for it; if it is permanently lost, run henge layout amend n3") {
+		if change, _ = c.changeProgress(c.nodes[0]); !anyContainsAll(change.Waiting, "n3", "waiting for it; if it is permanently lost, henge status says how to continue") {
 			t.Errorf("no advice to amend after a minute: %q", change.Waiting)
 		}
 		c.heal(c.nodes[0], c.nodes[1:]...)
