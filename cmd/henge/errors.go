@@ -47,6 +47,10 @@ func explainConnError(err error) error {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired && time.Now().After(invalid.Cert.NotAfter) {
 		return fmt.Errorf("%w; replace the files of --tls-cert and --tls-key on the nodes, which reload them within 10 seconds", err)
 	}
+	if mismatch, ok := errors.AsType[x509.HostnameError](err); ok && exit.Of(err) == exit.Unavailable {
+		return exit.With(exit.Usage, fmt.Errorf("%w; use an address that the certificate covers, or add %s to the nodes' --tls-name "+
+			"(TLSNames in Go) or to their --tls-cert", err, mismatch.Host))
+	}
 	if _, unknown := errors.AsType[*tls.CertificateVerificationError](err); unknown && exit.Of(err) == exit.Unavailable {
 		return exit.With(exit.Usage, fmt.Errorf("%w; specify the cluster secret with --secret-file, or the CA to trust with --ca; "+
 			"if you did, the node probably has a different secret, or a --tls-cert whose CA must be given with --ca", err))

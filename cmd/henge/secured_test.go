@@ -25,16 +25,6 @@ import (
 	"github.com/hengedb/henge/ring/secret"
 )
 
-// writeSecretFile writes secrets to a temporary file and returns its path.
-func writeSecretFile(t *testing.T, secrets ...string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "henge.secret")
-	if err := os.WriteFile(path, []byte(strings.Join(secrets, "\n")+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 func TestCA_DerivedFromSecret(t *testing.T) {
 	s := testShell{t: t}
 	created := s.run(exit.OK, "secret", "new").out

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -104,4 +106,14 @@ func httpGet(t *testing.T, url string) string {
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	body := must.Get(io.ReadAll(resp.Body))(t)
 	return string(body)
+}
+
+// writeSecretFile writes secrets to a temporary file and returns its path.
+func writeSecretFile(t *testing.T, secrets ...string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "henge.secret")
+	if err := os.WriteFile(path, []byte(strings.Join(secrets, "\n")+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
