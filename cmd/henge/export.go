@@ -47,7 +47,8 @@ prefixed with an apostrophe, which import removes. The formats csv, ndjson and v
 represent siblings: such keys are skipped and reported on standard error, and the exit code
 is %d. They also omit expiry times and metadata, and csv has no types; a warning reports
 what an import of the file would lose. csv and ndjson first spool all keys to a temporary
-file.
+file. An export fails rather than leave less than 1 GiB, or an eighth of a small disk, free
+for a node that shares the disk.
 
 A final line on standard error reports whether the export is complete. If it is not, the
 exit code is %d, and you can resume with --cursor.`, exit.Incomplete, exit.Incomplete),
@@ -93,7 +94,11 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 		a.notef("%s may be the source of an import; if the export succeeds, the old file is kept as %s", f.out, kept)
 	}
 
-	flat, err := a.exportTo(cmd, f, file)
+	var to io.Writer = file
+	if file.path != "" {
+		to = a.keepDiskReserve(file.File, "choose another disk for --out")
+	}
+	flat, err := a.exportTo(cmd, f, to)
 	return errors.Join(file.finish(err), flat.exitError())
 }
 
@@ -132,7 +137,7 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 		}
 		l, err := f.scanKeys(cmd, bucket, true, flat.add)
 		if writeErr := flat.finish(to); writeErr != nil {
-			return flat, errors.Join(err, writeErr) // the output lacks keys, so there is no count or cursor to report
+			return flat, joinWriteError(err, writeErr) // the output lacks keys, so there is no count or cursor to report
 		}
 
 		l.Keys -= flat.skipped
@@ -148,9 +153,17 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 
 	// Report the export only once its output has been written.
 	if ferr := w.Flush(); ferr != nil {
-		return nil, errors.Join(ferr, err)
+		return nil, joinWriteError(err, ferr)
 	}
 	return nil, errors.Join(err, a.reportExport(cmd.Context(), &f.scanFlags, l))
+}
+
+// joinWriteError combines the errors of a scan and of the final flush. A bufio.Writer repeats the error that ended the scan.
+func joinWriteError(scanErr, flushErr error) error {
+	if errors.Is(flushErr, scanErr) {
+		return flushErr
+	}
+	return errors.Join(flushErr, scanErr)
 }
 
 // reportExport prints to stderr whether the export is complete.
@@ -202,7 +215,7 @@ func (a *app) newFlatWriter(format records.Format, to io.Writer) (*flatWriter, e
 	// Unlink the file now, because a signal such as SIGPIPE can end the process before finish. Windows does not allow that
 	// while the file is open.
 	o.isSpoolUnlinked = os.Remove(spool.Name()) == nil
-	o.to = bufio.NewWriterSize(spool, 1<<20)
+	o.to = bufio.NewWriterSize(a.keepDiskReserve(spool, "set TMPDIR to another disk, or use --format export, which needs no temporary file"), 1<<20)
 	return o, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
@@ -30,6 +31,7 @@ type app struct {
 	cluster *clusterFlags // the cluster to which the command has connected; nil until then
 
 	stderrTimeout time.Duration // bounds writing the final error to stderr; 0 means no limit
+	disks         vfs.FS        // reports free space; nil selects the real disks
 }
 
 // appKey is the key under which a command's context has its app.
