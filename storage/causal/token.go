@@ -27,7 +27,7 @@ const maxTokenLen = 64 << 10
 // lets the next coordinator recognize the duplicate, even if it never stored the version that the client read.
 type Seen struct {
 	Context Context
-	Ops     []Operation // at most maxOps, newest first
+	Ops     []Operation // at most maxOps, newest first; see also OfEntries
 }
 
 // Seen returns the context and operations that a read of o observes.
@@ -41,7 +41,42 @@ func (o *Object) Seen() Seen {
 			ops = joinOps(ops, []Operation{{s.Stamp, s.Dot, s.Op}})
 		}
 	}
+
+	if o.Policy == Merge && len(ops) == maxOps && o.SiblingActors() < maxOps {
+		ops = o.opsOfAllActors(ops)
+	}
 	return Seen{o.Context.withoutMarkers(), ops}
+}
+
+// opsOfAllActors returns fewer than maxOps operations: that of each actor's last sibling, and as many of the newest as fit.
+func (o *Object) opsOfAllActors(newest []Operation) (ops []Operation) {
+	for i, s := range o.Siblings {
+		if i == len(o.Siblings)-1 || o.Siblings[i+1].Dot.Actor != s.Dot.Actor {
+			ops = joinOps(ops, []Operation{{s.Stamp, s.Dot, s.Op}})
+		}
+	}
+
+	for i := 0; i < len(newest) && len(ops) < maxOps-1; i++ {
+		ops = joinOps(ops, newest[i:i+1])
+	}
+	return ops
+}
+
+// OfEntries returns a part of the context that covers every entry of the document that the client has read. The rest of
+// the context stands for entries that had been superseded by then, which GC may since have dropped from all replicas.
+//
+// A list of fewer than maxOps operations has the last entry of every actor, also if an earlier release has issued the token,
+// because those list all entries that fit. A full list may omit an actor, and then the result is the whole context.
+func (s Seen) OfEntries() Context {
+	if len(s.Ops) == maxOps {
+		return s.Context
+	}
+
+	entries := Context{timestamp: s.Context.timestamp}
+	for _, record := range s.Ops {
+		entries = entries.withDot(record.Dot, 0)
+	}
+	return entries
 }
 
 // Token encodes s as an opaque base64url string. An HMAC binds it to one key in one generation of a bucket:

@@ -110,3 +110,28 @@ func FuzzParseToken(f *testing.F) {
 		}
 	})
 }
+
+// The part of a context that an update needs covers every entry. It is no larger than a pruned version vector, unless the
+// document has entries of too many actors for a token to list.
+func TestSeen_OfEntries(t *testing.T) {
+	for actors := 1; actors <= maxOps+1; actors++ {
+		for _, entriesPerActor := range []uint64{1, 3, maxOps + 1} {
+			o := &Object{Policy: Merge, Context: NewContext(0, Dot{Actor: 100, Counter: 1})}
+			for actor := range Actor(actors) {
+				for i := range entriesPerActor {
+					s := Sibling{Dot: Dot{actor + 1, i + 1}, Op: OpID{1}, Stamp: Stamp(len(o.Siblings) + 1)}
+					o.Siblings = append(o.Siblings, s)
+					o.Context = o.Context.withDot(s.Dot, s.Stamp)
+				}
+			}
+
+			want := o.PruneContext().Context
+			if actors >= maxOps {
+				want = o.Context
+			}
+			if got := o.Seen().OfEntries(); !got.Equal(want) {
+				t.Errorf("%d actors with %d entries each: got %v, want %v", actors, entriesPerActor, got, want)
+			}
+		}
+	}
+}

@@ -1,6 +1,9 @@
 package gc_test
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -8,6 +11,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // These tests write with a causal context that was read before or during a collection.
@@ -91,5 +95,68 @@ func TestContext_PutAfterReadOfFold(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// readCartBeforePruning gives the key a cart with the given number of lines and an actor that has no entry left, and
+// returns its context from before GC drops that actor.
+func (c keyCluster) readCartBeforePruning(t *testing.T, lines int) request.Context {
+	t.Helper()
+	all := request.WriteOptions{W: request.All}
+	c.update(t, c.leader, `{"set":{"note":0}}`, all)
+	c.restart(t, c.leader)
+	for i := range lines {
+		c.update(t, c.leader, fmt.Sprintf(`{"set":{"note":1,"lines/%d":1}}`, i), all)
+	}
+	context := c.listContext(t, c.leader)
+
+	c.SetOneSecondGrace(t)
+	time.Sleep(2 * nodetest.GCScanWait)
+	c.expectAtMost(t, 1, lines+2)
+	return context
+}
+
+// With one node down, an update accepts a context that has an actor which GC has since dropped.
+func TestContext_UpdateAfterPruningWithNodeDown(t *testing.T) {
+	for name, bucket := range map[string]ring.Bucket{"fields": fieldsBucket, "documents": documentsBucket} {
+		for _, lines := range []int{2, 20} {
+			t.Run(fmt.Sprint(name, "/", lines), func(t *testing.T) {
+				runWithKey(t, bucket, func(t *testing.T, c keyCluster) {
+					context := c.readCartBeforePruning(t, lines)
+					c.isolate(c.third)
+					c.update(t, c.leader, `{"drop":["lines"]}`, request.WriteOptions{Context: context})
+
+					c.heal(c.third)
+					c.third.ExpectValues(t, c.key, `{"note":1}`)
+				})
+			})
+		}
+	}
+}
+
+// An update is rejected if a line that its client has read is only on a node that is down, even if that line is older than
+// the entries that the other nodes have. The error says that a new read helps, and it does.
+func TestContext_UpdateOfEntryOnNodeThatIsDown(t *testing.T) {
+	for _, newerLines := range []int{1, 20} {
+		t.Run(fmt.Sprint(newerLines), func(t *testing.T) {
+			runWithKey(t, fieldsBucket, func(t *testing.T, c keyCluster) {
+				c.readCartBeforePruning(t, 2)
+				c.isolate(c.third)
+				c.update(t, c.third, `{"set":{"lines/hidden":1}}`, request.WriteOptions{W: 1})
+				for i := range newerLines {
+					c.update(t, c.leader, fmt.Sprintf(`{"set":{"lines/%d":2}}`, i), request.WriteOptions{})
+				}
+
+				// The third node gets the others' writes, but they do not get its own.
+				must.Get(c.third.Replica.JoinLocal(t.Context(), c.key, c.stored(t, c.leader), storage.KindJoin))(t)
+				const drop = `{"drop":["lines"]}`
+				err := c.leader.MergeUpdate(t, c.key, drop, request.WriteOptions{Context: c.listContext(t, c.third)})
+				if !errors.Is(err, request.ErrQuorum) || !strings.Contains(err.Error(), "read the key again") {
+					t.Errorf("the drop returned %v, want a quorum error with its remedy", err)
+				}
+
+				c.update(t, c.leader, drop, request.WriteOptions{Context: c.listContext(t, c.leader)})
+			})
+		})
 	}
 }

@@ -19,6 +19,7 @@ import (
 //  4. Among concurrent writes, a removed value never returns, and the latest write or renewal is not lost.
 //  5. A folded counter never returns. The replica that folds it has seen its actor's last entry, and every duplicate of
 //     its increment.
+//  6. An update with a causal context is applied only where every entry that its client has read is known.
 //
 // A linearizable key has property 1, and the results of a single server for some order of its concurrent requests.
 
@@ -38,6 +39,8 @@ func (s *lifetimeSearch) violation(st *lifetimeState) string {
 		return "the replicas do not converge"
 	case st.mayCountTwice(all.actual):
 		return "an increment is stored both in a fold and in a counter"
+	case st.hasMissedEntry:
+		return "an update misses an entry that its client has read"
 	}
 
 	// The longest TTL ends within two ticks.

@@ -73,6 +73,7 @@ type lifetimeFacts struct {
 	latestObject          *causal.Object // what the latest write of a sloppy scope has stored
 	latestKind            *lifetimeWrite
 	removedNames          uint8          // has a bit for each of lifetimeNames whose value has been removed
+	hasMissedEntry        bool           // an update's coordinator has lacked an entry that its client had read
 	beforeFold, afterFold *causal.Object // on the replica that has folded last
 
 	// These are for a linearizable key.

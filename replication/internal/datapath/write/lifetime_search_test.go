@@ -84,6 +84,7 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 		add   = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"$":"$"}}`}
 		setF  = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"f":"$"}}`}
 		setFG = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"f":"$","g":"$"}}`}
+		set8  = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"$":{"a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1}}}`}
 		dropF = &lifetimeWrite{op: datapath.OpMerge, body: `{"drop":["f"]}`}
 		dropG = &lifetimeWrite{op: datapath.OpMerge, body: `{"drop":["g"]}`}
 		inc   = &lifetimeWrite{op: datapath.OpMerge, body: `{"inc":{"n":#}}`}
@@ -134,6 +135,10 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{setFG.short()}, kinds: writes{setF, put.short(), dropF, del, touch.long()}, budget: budget{writes: 2, ticks: 2, rounds: 2}},
 		{name: "fields-sloppy", isQuick: true, bucket: fields, isSloppy: true,
 			prefix: writes{setFG.short()}, kinds: writes{dropF, dropG, touch.long()}, budget: budget{writes: 3}},
+		{name: "fields-context", isQuick: true, bucket: fields, isSloppy: true,
+			prefix: writes{setF}, kinds: writes{add, set8, dropF.withContext()}, budget: budget{writes: 3}},
+		{name: "fields-context-pruned", bucket: fields, isSloppy: true, reaches: gcPrune,
+			prefix: writes{setFG, setFG, set8}, kinds: writes{add, dropG, dropF.withContext()}, budget: budget{writes: 2, rounds: 1}},
 		{name: "counters", bucket: fields,
 			kinds: writes{inc, inc.short(), inc.long(), touch.long()}, budget: budget{writes: 3, ticks: 1, restarts: 1}},
 		{name: "counters-expiry", isQuick: true, bucket: fields,

@@ -53,6 +53,8 @@ func (w lifetimeWrite) isBlind() bool {
 	return !w.hasContext && (w.op == datapath.OpPut || w.op == datapath.OpDelete)
 }
 
+func (w lifetimeWrite) isUpdateWithContext() bool { return w.hasContext && w.op == datapath.OpMerge }
+
 func (w lifetimeWrite) String() string {
 	text := strings.TrimSpace(w.op + " " + w.body)
 	if w.ttl != 0 {
@@ -297,12 +299,30 @@ func (s *lifetimeSearch) canCoordinate(st *lifetimeState, coordinator int, kind 
 	if kind.hasContext && st.clientRead.actual == nil {
 		return false
 	}
+	if kind.isUpdateWithContext() && !s.findsSeenEntries(st, coordinator) {
+		return false
+	}
 	if s.isSloppy || s.recreatedAs != nil { // with a recreated bucket, finishWrite reads
 		return true
 	}
 
 	readsFirst := hasDocuments(s.bucket) || kind.op != datapath.OpPut && !kind.hasContext
 	return !readsFirst || st.nodes[coordinator].isCurrent
+}
+
+// findsSeenEntries reports whether fetchSeenVersions lets an update proceed, because the coordinator has the entries that
+// the client has read, or has read all nodes.
+func (s *lifetimeSearch) findsSeenEntries(st *lifetimeState, coordinator int) bool {
+	own := st.nodes[coordinator].lifetimePair
+	isUnread := func(n lifetimeNode) bool { return s.joinPairs(own, n.lifetimePair) != own }
+	if !slices.ContainsFunc(st.nodes[:], isUnread) {
+		return true
+	}
+
+	return s.findings.get([2]*causal.Object{own.actual, st.clientRead.actual}, func() bool {
+		req := writeRequest{clientContext: new(st.clientRead.actual.Seen())}
+		return req.findsSeenEntries(own.actual)
+	})
 }
 
 // isMirrored reports whether a first write differs from another only by an exchange of nodes 1 and 2.
@@ -434,6 +454,11 @@ func (s *lifetimeSearch) finishWrite(st lifetimeState, in lifetimeInput, coordin
 func (s *lifetimeSearch) recordWrite(st *lifetimeState, in lifetimeInput, stored *causal.Object) {
 	st.left.writes--
 	st.written++
+
+	if in.kind.isUpdateWithContext() {
+		isMissed := func(entry causal.Sibling) bool { return !stored.Context.Covers(entry.Dot) }
+		st.hasMissedEntry = st.hasMissedEntry || slices.ContainsFunc(st.clientRead.uncollected.Siblings, isMissed)
+	}
 
 	if !s.isSloppy {
 		st.hasUsedStaleRead = st.hasUsedStaleRead || in.kind.hasContext && st.isReadStale

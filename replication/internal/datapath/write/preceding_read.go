@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -116,11 +117,10 @@ func (w *Operation) isNoop(read *causal.Object, responses request.Answers) bool 
 
 // fetchSeenVersions reads from more nodes before an update of a JSON CRDT, if the client's causal context covers
 // versions that the quorum read did not find. An update can remove or replace only those CRDT entries that the
-// coordinator has. If the missing versions may be on a node that is down, an update that replaces entries is rejected,
-// because entries that the client believes removed would reappear when that node returns.
+// coordinator has. If an entry that the client has read may be only on a node that is down, an update that replaces entries
+// is rejected, because entries that the client believes removed would reappear when that node returns.
 func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causal.Object) (*causal.Object, error) {
-	isIncomplete := func() bool { return !read.Seen().Context.Includes(w.req.clientContext.Context) }
-	if w.req.update == nil || w.req.clientContext == nil || !isIncomplete() {
+	if w.req.update == nil || w.req.clientContext == nil || read.Seen().Context.Includes(w.req.clientContext.Context) {
 		return read, nil
 	}
 
@@ -132,7 +132,7 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 		if err == nil {
 			read = causal.Join(read, more)
 		}
-		if !w.req.update.Replaces() || !isIncomplete() {
+		if !w.req.update.Replaces() || w.req.findsSeenEntries(read) {
 			return read, nil
 		}
 		if err != nil {
@@ -143,10 +143,22 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 	if len(down) == 0 {
 		return read, nil // every member is up, so the versions that only the client has seen were garbage collected
 	}
+
+	// The entries may also have been replaced and then collected, which the context of a new read would show.
+	last := &down[len(down)-1]
+	last.Detail = strings.TrimPrefix(last.Detail+"; "+textReadAgain, "; ")
 	contacted := 1 + len(others)
 	return nil, &request.QuorumError{
 		Op: w.Op, Bucket: w.Key.Bucket, Key: w.Key.Key, Outcome: request.None, Need: contacted + len(down), Got: contacted, Replicas: down,
 	}
+}
+
+const textReadAgain = "the causal context may cover a write that no reachable node has, so read the key again and use the new context"
+
+// findsSeenEntries reports whether a document stores or has superseded every entry that the write's client has read. It
+// must not require the whole causal context, from which GC may have dropped actors since that read.
+func (req *writeRequest) findsSeenEntries(o *causal.Object) bool {
+	return o.Seen().Context.Includes(req.clientContext.OfEntries())
 }
 
 // downMembers returns a request.ReplicaResult for each member that is down and may store versions of the key, for use in
