@@ -108,9 +108,9 @@
 // instead, once it has enough obsolete actors, an old pin, or enough old entries in one counter (task.go). A trim is an
 // ordinary round with both comparisons, but it compares only the writes before a cutoff, which lies a minute back.
 //
-// An actor is writing if it has a recent operation from the cutoff or later. A pin or counter entry is old if it precedes the
-// cutoff by causal.PinHorizon. The obsolete records are the old pins, and the actors that have no sibling, recent operation
-// or other pin. A key that hides a duplicate has none.
+// An actor is writing if its last sibling or a recent operation is from the cutoff or later. A pin or counter entry is old if
+// it precedes the cutoff by causal.PinHorizon. The obsolete records are the old pins, and the actors that have no sibling,
+// recent operation or other pin. A key that hides a duplicate has none.
 //
 //  1. Replicas compare causal.Object.DigestBefore, which hashes the obsolete records and the version vector, without the
 //     counters of the writing actors. Equal digests mean that all replicas have seen the same writes before the cutoff: an

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -122,6 +123,25 @@ func TestTrim_BusyCounter(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A counter is folded in its first round although the busiest of its coordinators keeps evicting the others' operations.
+func TestTrim_CounterWithSeveralCoordinators(t *testing.T) {
+	bucket := withQuorumsOfOne(fieldsBucket)
+	bucket.Coordinator = ring.CoordinatorNearest
+	runWithKey(t, bucket, func(t *testing.T, c keyCluster) {
+		c.incrementAcrossRestarts(t, 6, 0)
+		writers := append(slices.Repeat([]*nodetest.Node{c.leader}, 18), c.second, c.third)
+		calls := c.collectDuring(t, func(call int) {
+			c.update(t, writers[call%len(writers)], `{"inc":{"n":1}}`, request.WriteOptions{})
+			time.Sleep(250 * time.Microsecond)
+		})
+
+		c.third.ExpectValues(t, c.key, fmt.Sprintf(`{"n":%d}`, 60+calls))
+		if r := c.leader.Work.GC.Report(); r.TrimFolds != 1 {
+			t.Errorf("%d folds were counted, want 1", r.TrimFolds)
+		}
+	})
 }
 
 // A key with a TTL, such as a lock, recovers by itself from a context that is too long to be accepted.

@@ -227,6 +227,8 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: expiringCounters, kinds: writes{keepN, keepN.short(), keepN.long(), touch.long()}, budget: budget{writes: 2, ticks: 1, rounds: 1}},
 		{name: "counters-edits-documents", bucket: documents, usage: keyInUseOrAtRest, reaches: gcFold,
 			prefix: expiringCounters, kinds: writes{keepN.long(), changeN.long(), dropN}, budget: budget{writes: 2, ticks: 1, rounds: 2}},
+		{name: "counters-evicted", bucket: fields, usage: keyInUse, isSloppy: true, sharesHints: true, reaches: gcFold,
+			prefix: counters, kinds: writes{inc, add.burst()}, budget: budget{writes: 3, rounds: 1}},
 		{name: "counters-retry", isQuick: true, bucket: fields, usage: keyInUse, isSloppy: true, reaches: gcFold,
 			prefix: counters, kinds: writes{inc}, budget: budget{writes: 3, rounds: 1, retries: 1}},
 	}
