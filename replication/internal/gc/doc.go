@@ -21,8 +21,9 @@
 //     cluster state.
 //  3. Commit. Every participant persists that epoch as committed, unless it has restarted or raised a
 //     higher one since step 2.
-//  4. Purge. Every replica deletes or prunes the candidates whose digests, checked under the key
-//     lock, are still the same.
+//  4. Recheck. If a candidate's task needs it (Task.NeedsRecheck), the replicas are compared again, as in step 1.
+//  5. Purge. Every replica applies the tasks to the candidates whose digests, checked under the key lock, are still the same.
+//  6. Trim on the leader. The leader skips its trims in step 5, and applies them now; see "Keys that are in use".
 //
 // Step 1 shows that no replica holds an older version. Step 2 shows that no other node does, and invalidates any object
 // that is still in flight. Step 3 covers disks that are later rolled back: such a node's raised epoch is below the

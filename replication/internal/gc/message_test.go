@@ -7,6 +7,26 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
+// A task has the encoding that release 0.12.0 sends and expects.
+func TestMessage_TaskEncoding(t *testing.T) {
+	const key = `{"bucket":"","key":null,"digest":null`
+	for encoding, task := range map[string]Task{
+		key + `}`:                           {Kind: Purge},
+		key + `,"narrow":true}`:             {Kind: Prune},
+		key + `,"narrow":true,"fold":true}`: {Kind: Fold},
+		key + `,"narrow":true,"cutoff":7}`:  {Kind: Trim, Cutoff: 7},
+	} {
+		if raw, err := json.Marshal(candidateKey{encodedTask: encodeTask(task)}); err != nil || string(raw) != encoding {
+			t.Errorf("%+v is encoded as %s, %v; want %s", task, raw, err, encoding)
+		}
+
+		var c candidateKey
+		if err := decode([]byte(encoding), &c); err != nil || c.task() != task {
+			t.Errorf("%s is decoded as %+v, %v; want %+v", encoding, c.task(), err, task)
+		}
+	}
+}
+
 // A response that passes validation never contains an index that is out of bounds for the request.
 func FuzzResponse(f *testing.F) {
 	for _, a := range []roundResponse{

@@ -13,23 +13,28 @@ import (
 // This file decides what a GC round does to a key. It is pure, so that the search of lifetimes in package write can run
 // these decisions. scan.go decides when.
 
-// A Task is what a GC round does to one key. The zero Task purges it.
-type Task struct {
-	Prune bool `json:"narrow,omitempty"` // keep the object and only prune its causal context
-	// Fold makes GC compact the object's CRDT counters, by merging the entries of actor IDs that no longer write. The
-	// object's causal context is then pruned only if there were no such entries. Fold requires Prune.
-	Fold bool `json:"fold,omitempty"`
-	// Cutoff makes GC trim the object: it compares only the writes that are dated before this timestamp, so that the key can
-	// be written during the round. Cutoff requires Prune.
-	Cutoff causal.Stamp `json:"cutoff,omitempty"`
-}
+// A TaskKind says what a GC round does to a key.
+type TaskKind int
 
-// IsTrim reports whether the task trims a key that is in use.
-func (t Task) IsTrim() bool { return t.Cutoff != 0 }
+// Values of TaskKind.
+const (
+	NoTask      TaskKind = iota // the key needs no round
+	AwaitExpiry                 // the key needs no round until it has expired, and then a Purge
+	Purge                       // delete the object, or first reduce it to tombstones; see needsTombstone
+	Prune                       // reduce the causal context to the dots of the siblings
+	Fold                        // merge the counters of retired actors or, if there are none, prune
+	Trim                        // drop obsolete records and fold old counters, while the key can be written
+)
+
+// A Task is what a GC round does to one key. The zero Task does nothing.
+type Task struct {
+	Kind   TaskKind
+	Cutoff causal.Stamp // a Trim compares only the writes that are dated before this
+}
 
 // DigestOf returns the digest by which a round compares the replicas' objects.
 func (t Task) DigestOf(o *causal.Object, secret []byte, k storage.Key) causal.Digest {
-	if t.IsTrim() {
+	if t.Kind == Trim {
 		return o.DigestBefore(t.Cutoff, secret, k.Bucket, k.Key)
 	}
 	return o.Digest(secret, k.Bucket, k.Key)
@@ -37,10 +42,10 @@ func (t Task) DigestOf(o *causal.Object, secret []byte, k storage.Key) causal.Di
 
 // NeedsRecheck reports whether the round must compare the replicas again after its commit; see candidateBatch.recheck.
 func (t Task) NeedsRecheck(o *causal.Object) bool {
-	if t.Prune {
-		return t.Fold || t.IsTrim()
+	if t.Kind == Purge {
+		return o.Register != nil || needsTombstone(o)
 	}
-	return o.Register != nil || needsTombstone(o)
+	return t.Kind == Fold || t.Kind == Trim
 }
 
 // A Round is what a replica knows of a committed GC round.
@@ -53,27 +58,29 @@ type Round struct {
 
 // Apply returns what remains of an object after a round, or nil if it is deleted entirely.
 func (t Task) Apply(o *causal.Object, r Round) (next *causal.Object, err error) {
-	switch {
-	case !t.Prune && needsTombstone(o):
-		return o.Reclaimed(), nil
-	case !t.Prune:
+	next = o
+	switch t.Kind {
+	case NoTask, AwaitExpiry:
+	case Purge:
+		if needsTombstone(o) {
+			return o.Reclaimed(), nil
+		}
 		return nil, nil
-	case t.Fold:
-		next, err = document.Shrink(o, r.LiveActors, r.Epoch)
-	case !t.IsTrim():
+	case Prune:
 		return o.PruneContext(), nil
-	case r.IsLeader:
-		next, err = oldCounters(t.Cutoff, r.Grace).Fold(o, r.LiveActors, r.Epoch)
-	default:
-		next = o
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+	case Fold:
+		next, err = document.Shrink(o, r.LiveActors, r.Epoch)
+	case Trim:
+		if r.IsLeader {
+			next, err = oldCounters(t.Cutoff, r.Grace).Fold(o, r.LiveActors, r.Epoch)
+		}
+
+		// These are the records from before the fold, so the folded actors stay until a later round.
+		next = next.Without(o.ObsoleteRecords(t.Cutoff))
 	}
 
-	// These are the records from before the fold, so the folded actors stay until a later round.
-	if t.IsTrim() {
-		next = next.Without(o.ObsoleteRecords(t.Cutoff))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 	}
 	return next, nil
 }
@@ -102,26 +109,27 @@ const minActorsToTrim = 16
 // minCountersToFold exceeds the actors that can be live by two, so that a fold always has something to merge.
 func (c Criteria) minCountersToFold() int { return c.Replicas + 2 }
 
-// TaskAtRest returns the task for an object once it has rested, and for a purge also expired. It reports false if there
-// is none.
-func (c Criteria) TaskAtRest(o *causal.Object) (Task, bool) {
+// TaskAtRest returns the task for an object once it has rested.
+func (c Criteria) TaskAtRest(o *causal.Object) Task {
 	switch {
 	case IsDead(o, c.Now.UnixMilli()):
-		return Task{}, true
+		return Task{Kind: Purge}
 	case c.CanFold && document.Foldable(o, c.minCountersToFold()):
-		return Task{Prune: true, Fold: true}, true
+		return Task{Kind: Fold}
 	case c.hasOldCounters(o, c.minCountersToFold()):
-		return Task{}, false // they expire, so only a trim folds them, and pruning at every scan would starve it
+		return Task{} // they expire, so only a trim folds them, and pruning at every scan would starve it
 	case o.IsDeletedOrExpiring() && !o.HasRetryRecords():
-		return Task{}, true
+		return Task{Kind: AwaitExpiry}
+	case o.IsPrunable():
+		return Task{Kind: Prune}
 	}
-	return Task{Prune: true}, o.IsPrunable()
+	return Task{}
 }
 
 // TrimTask returns the task for an object whose TaskAtRest is not due. It reports false unless the object is live, and has
 // enough obsolete records or old counters.
 func (c Criteria) TrimTask(o *causal.Object) (Task, bool) {
-	task := Task{Prune: true, Cutoff: c.cutoff()}
+	task := Task{Kind: Trim, Cutoff: c.cutoff()}
 	if IsDead(o, c.Now.UnixMilli()) {
 		return task, false
 	}

@@ -50,17 +50,26 @@ func TestTask_AtRest(t *testing.T) {
 
 	for name, tc := range map[string]struct {
 		object *causal.Object
-		want   Task
-		exists bool
+		want   TaskKind
 	}{
-		"nothing to prune":      {counterDocument(t, 1), Task{Prune: true}, false},
-		"counters":              {counterDocument(t, 5), Task{Prune: true, Fold: true}, true},
-		"expiring":              {expiring(1), Task{}, true},
-		"expiring, with a pin":  {expiring(1).Pin(causal.OpID{1, 1}, 0), Task{Prune: true}, true},
-		"expiring counters too": {expiring(5).Pin(causal.OpID{1, 1}, 0), Task{}, false},
+		"nothing to prune":      {counterDocument(t, 1), NoTask},
+		"counters":              {counterDocument(t, 5), Fold},
+		"expiring":              {expiring(1), AwaitExpiry},
+		"expiring, with a pin":  {expiring(1).Pin(causal.OpID{1, 1}, 0), Prune},
+		"expiring counters too": {expiring(5).Pin(causal.OpID{1, 1}, 0), NoTask},
 	} {
-		if got, exists := criteria.TaskAtRest(tc.object); got != tc.want || exists != tc.exists {
-			t.Errorf("%s: got %+v, %t; want %+v, %t", name, got, exists, tc.want, tc.exists)
+		if got := criteria.TaskAtRest(tc.object); got.Kind != tc.want {
+			t.Errorf("%s: got the kind %d, want %d", name, got.Kind, tc.want)
+		}
+	}
+}
+
+// Neither the zero Task nor the wait for an expiry changes an object.
+func TestTask_WithoutRound(t *testing.T) {
+	o := counterDocument(t, 5)
+	for _, task := range []Task{{}, {Kind: AwaitExpiry}} {
+		if next := must.Get(task.Apply(o, Round{IsLeader: true}))(t); next != o {
+			t.Errorf("%+v has changed the object to %v", task, next)
 		}
 	}
 }

@@ -114,14 +114,13 @@ func (s *lifetimeSearch) criteriaAt(now time.Time) gc.Criteria {
 
 // selectTask returns the task that is due for an object, or nil.
 func (s *lifetimeSearch) selectTask(o *causal.Object, now time.Time, usage keyUsage) *gc.Task {
-	isDead := gc.IsDead(o, now.UnixMilli())
-	task, isDue := s.criteriaAt(now).TaskAtRest(o)
-	isDue = isDue && (task.Prune || isDead)
+	task := s.criteriaAt(now).TaskAtRest(o)
+	isDue := task.Kind != gc.NoTask && task.Kind != gc.AwaitExpiry
 
 	// The product waits for more obsolete actors than a scope has.
 	if usage == keyInUse {
 		task, isDue = s.criteriaAt(now).TrimTask(o)
-		isDue = isDue || !isDead && len(o.ObsoleteRecords(task.Cutoff).Dots) > 0
+		isDue = isDue || !gc.IsDead(o, now.UnixMilli()) && len(o.ObsoleteRecords(task.Cutoff).Dots) > 0
 	}
 
 	if !isDue {
@@ -136,7 +135,7 @@ func (s *lifetimeSearch) compareReplicas(st *lifetimeState) (areEqual bool) {
 	areEqual = true
 	for i, n := range st.replicas() {
 		areEqual = areEqual && s.matchesCandidate(r, n.actual)
-		if r.task.Fold || r.task.IsTrim() {
+		if r.task.Kind == gc.Fold || r.task.Kind == gc.Trim {
 			r.liveActors[i] = n.actor
 		}
 	}
@@ -220,11 +219,11 @@ func actionOf(task gc.Task, o, remains *causal.Object) gcAction {
 	switch {
 	case remains == nil:
 		return gcPurge
-	case !task.Prune:
+	case task.Kind == gc.Purge:
 		return gcReclaim
 	case len(remains.Siblings) < len(o.Siblings):
 		return gcFold
-	case task.IsTrim():
+	case task.Kind == gc.Trim:
 		return gcTrim
 	}
 	return gcPrune
@@ -242,7 +241,7 @@ func (s *lifetimeSearch) afterAction(st *lifetimeState, node int, action gcActio
 // may do so at any time or never.
 func (s *lifetimeSearch) trimAgain(st *lifetimeState, node int, visit func(lifetimeState)) {
 	r := st.round
-	if !r.task.IsTrim() {
+	if r.task.Kind != gc.Trim {
 		return
 	}
 
