@@ -14,7 +14,7 @@ import (
 //
 // A release that changes one of these formats raises it by one. During a rolling upgrade all members write the older
 // format, which is the Format of the cluster state.
-const Level = 9
+const Level = 10
 
 // FirstLevel is the format level of release 0.1.0, whose nodes do not report which format level they support.
 const FirstLevel = 1
