@@ -38,9 +38,10 @@ type Changes struct {
 	installSem     semaphore                                // serializes enabling, disabling and truncating change logs
 	noObsoleteLogs atomic.Bool                              // no records of disabled change logs remain on disk
 
-	logsVersions  atomic.Bool   // records include Change.Version
-	logsRenewals  atomic.Bool   // TTL renewals are logged as changes
-	renewalsSince atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
+	logsVersions      atomic.Bool   // records include Change.Version
+	backdatesExpiries atomic.Bool   // the expiry records of copies are backdated
+	logsRenewals      atomic.Bool   // TTL renewals are logged as changes
+	renewalsSince     atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
 
 	turnover       atomic.Pointer[turnover] // nil until a bucket has a change log
 	lastCollection atomic.Uint64            // time of this process's latest GC round; see NoteCollection
@@ -333,6 +334,9 @@ func (cs *Changes) readRange(ctx context.Context, from, to ChangesFrom, limit in
 		if (len(changes) >= limit || scanned >= maxChangesScanned) && c.At > last {
 			next.Copies = c.At
 			next.At = max(c.At, from.At)
+			if len(changes) == 0 {
+				next.Copies = last // an empty page with equal positions would mean that the log ends here
+			}
 			break
 		}
 		scanned++

@@ -26,6 +26,7 @@ func (cs *Changes) install(d *ring.State) error {
 	}
 
 	cs.logsVersions.Store(d.Format >= formatlevel.LoggedVersions)
+	cs.backdatesExpiries.Store(d.Format >= formatlevel.BackdatedExpiries)
 	cs.skewNanos.Store(int64(d.Settings.FeedSkew()))
 	isFirst := cs.retentionNanos.Swap(int64(d.Settings.FeedKeep())) == 0 // first cluster state since Open
 	before := map[string]logIDs{}
@@ -33,7 +34,7 @@ func (cs *Changes) install(d *ring.State) error {
 	if old := cs.numbers.Load(); old != nil {
 		before = *old
 	}
-	cs.noteMissedRounds(d)
+	cs.noteMissedRaises(d)
 	if len(after) > 0 {
 		cs.installTurnover(d)
 		if err := cs.installRenewals(d, isFirst || len(before) > 0); err != nil {

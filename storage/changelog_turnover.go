@@ -17,7 +17,8 @@ import (
 // The log of a removed member is lost. Most of its records are recreated when a rebalance copies the objects (see
 // Tx.Copied), but a tombstone or expired value that has been garbage collected is not copied. Its change is then only in
 // the logs of the nodes that were its replicas at the time, which by rule R5 all had it. A reader needs a majority of
-// the logs, so it finds the change until a majority of the replicas is new.
+// the logs, so it finds the change until a majority of the replicas is new. The same goes for a change that was logged
+// late; turnoverWatermark has the proof.
 //
 // Each store tracks this itself, because a cursor does not show the members that joined and left after it was issued.
 type turnover struct {
@@ -95,13 +96,10 @@ func (t *turnover) next(d *ring.State, self ring.NodeID, times turnoverTimes) tu
 	}
 
 	next.Linearizable.add(events, times.linearizable, next.Replicas, d.Replicas)
-	if !d.Reaping { // until the first GC round, every change has its copies
-		return next
-	}
-	next.add(events, times.expiries, next.Replicas, d.Replicas)
 
 	// A store that waits to join has no watermark. It might as well have started later, and then have seen no event.
 	if slices.Contains(t.Members, self) {
+		next.add(events, times.expiries, next.Replicas, d.Replicas)
 		next.Changes.add(events, times.changes, next.Replicas, d.Replicas)
 	}
 	return next
@@ -124,21 +122,23 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	if cs.turnover.Load() == nil {
 		cs.turnover.Store(cs.loadTurnover())
 		if cs.turnover.Load().Members != nil {
-			// The previous process has saved neither the time of its last GC round nor its watermark.
-			cs.NoteCollection()
-			cs.RaiseWatermark(0)
+			// The previous process has saved the time of neither its last GC round nor its last late record.
+			cs.NoteLateRecord(cs.clock.hybrid.Next(0))
 		}
 	}
 
 	previous := cs.turnover.Load()
 	now := cs.clock.Time()
 	graceStart := causal.StampOf(now.Add(-maxTurnoverLag))
-	collectedBefore := max(graceStart, causal.Stamp(cs.lastCollection.Load()))
+	lostBefore := max(graceStart, causal.Stamp(cs.lastCollection.Load()), cs.LastLateRecord().Next())
 
-	// The watermark is a second bound, so the earlier of the two suffices.
-	times := turnoverTimes{changes: collectedBefore, expiries: collectedBefore, linearizable: causal.StampOf(now)}
-	if watermark := cs.Watermark(); watermark != 0 {
-		times.changes = min(collectedBefore, causal.StampOf(cs.latestWriteTime(watermark)).Next())
+	// The watermark is a second bound, so the earlier of the two suffices. It is rounded up, as the record of a copy is.
+	times := turnoverTimes{changes: lostBefore, expiries: lostBefore, linearizable: causal.StampOf(now)}
+	if watermark, isKnown := cs.Watermark(); isKnown {
+		times.changes = min(lostBefore, causal.StampOf(cs.latestWriteTime(watermark).Add(time.Millisecond)))
+	}
+	if !d.Reaping { // until the first GC round, only late records can be lost
+		times.expiries = times.changes
 	}
 
 	next := previous.next(d, cs.partitions.self, times)

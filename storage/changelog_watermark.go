@@ -1,59 +1,71 @@
 package storage
 
 import (
-	"cmp"
+	"slices"
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// turnoverWatermark is the timestamp of the newest change that the records of a rebalance's copies may not replace. When
+// turnoverWatermark is the timestamp of the newest record that the records of a rebalance's copies may not replace. When
 // a majority of the replicas has changed, a reader of the change logs must reset only if it is behind the watermark plus
 // the maximum clock skew. The watermark is usually a grace period old, so a rollout does not reset an incremental backup.
 //
-// Invariant: a known watermark is at least the copyStamp and the expiry of every key that any node has collected.
+// A copy of a change is logged no later than the change's timestamp plus the skew (see Tx.Copied). A record is late if it
+// is later than that, as it is after an outage.
+//
+// Invariant: when a member is removed, a known watermark is at least the copyStamp and the expiry of every key that any
+// node has collected, and the time of every late record in that member's logs.
 //
 //   - Every member takes part in every GC round, and no key is purged until all have served the commit step. In that step,
-//     a member raises its watermark to those times of the round's candidates. If the leader has an older release and does
-//     not send them, the member uses the present.
+//     a member raises its watermark to those times of the round's candidates.
 //   - A process knows no watermark until it has inherited those of the other members, which first install a cluster state
 //     that lists it. They then commit no round of an older state, and the later rounds include the new member.
-//   - A store that has been left out of rounds raises its watermark to the present; see noteMissedRounds.
+//   - A late record raises the watermark of its store. While that store is leaving, the others keep inheriting from it. It
+//     receives no write from the drop phase on, which precedes its removal.
+//   - Wherever a store may lack one of these times, it uses the present: after a restart, for the round of a release that
+//     sends none, and in the cases of noteMissedRaises.
 //
-// No reader misses a collected delete. Suppose that the tombstone had not been collected. The new replicas would then have
-// logged its copies no later than its copyStamp plus the skew, and a reader that lacks the delete would find one of those
-// records (see Tx.Copied). Such a reader is therefore behind that time, and so behind the watermark plus the skew. This
-// compares only timestamps that were issued when the key was written, so it holds however early wrong clocks or a short
-// grace period have let the key be collected.
+// Claim: a reader that lacks a change either finds a record of it, or is reset. Each replica logs the change when it
+// receives it. One that has received it by a copy logs it again when the hint of the replica that missed it is handed off
+// (see Tx.HandedOff). So a majority of the replicas has an ordinary record, and a reader that lacks the change has not
+// passed it: a listing reads a majority, and begins after the positions have been chosen. It may well have passed the records
+// of the other replicas, if it started while those were cut off. The reader finds the change until that majority has been
+// removed, and then one of three cases applies:
 //
-// The same goes for a renewal that made a collected value expire, with its expiry in place of the copyStamp. Records that
-// are later than these times raise the watermark themselves; see noteIfLate.
+//  1. The records were not late, and the key still exists. Its copies are then logged no earlier than those records, and
+//     the reader reads the copies again from its position in the removed logs.
+//  2. The records were not late, and the key was collected. The reader is behind its copyStamp plus the skew, and so behind
+//     the watermark plus the skew. This compares only timestamps that were issued when the key was written, so it holds
+//     however early wrong clocks or a short grace period have let the key be collected. The same goes for a renewal that
+//     made a collected value expire, with its expiry in place of the copyStamp.
+//  3. The records were late. The reader is behind them, and so behind the watermark.
 type turnoverWatermark struct {
-	stamp   causal.Stamp
-	isKnown bool // InheritWatermark has been called
+	stamp          causal.Stamp
+	lastLateRecord causal.Stamp // at most stamp
+	isKnown        bool         // InheritWatermark has been called
 
 	hasBeenMember bool // this process has installed a cluster state that lists it
-	missesRounds  bool // under the last one, GC rounds may proceed without it
+	missesRaises  bool // under the last one, it may not learn of a GC round or of a late record
 }
 
-// Watermark returns the timestamp of the newest change whose record a rebalance may not replace, such as that of a
-// collected delete. It returns 0 until InheritWatermark has been called.
-func (cs *Changes) Watermark() causal.Stamp {
+// Watermark returns the timestamp of the newest record that a rebalance may not replace, such as that of a collected
+// delete. It reports false until InheritWatermark has been called.
+func (cs *Changes) Watermark() (stamp causal.Stamp, isKnown bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if !cs.watermark.isKnown {
-		return 0
-	}
-	return cs.watermark.stamp
+	return cs.watermark.stamp, cs.watermark.isKnown
 }
 
-// RaiseWatermark raises the Watermark to at least stamp, or to the present if that is 0.
+// RaiseWatermark raises the Watermark to at least stamp.
 func (cs *Changes) RaiseWatermark(stamp causal.Stamp) {
-	stamp = cmp.Or(stamp, causal.StampOf(cs.clock.Time()))
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.watermark.stamp = max(cs.watermark.stamp, stamp)
 }
+
+// RaiseWatermarkToNow raises the Watermark to the present, which covers whatever has happened so far.
+func (cs *Changes) RaiseWatermarkToNow() { cs.RaiseWatermark(causal.StampOf(cs.clock.Time())) }
 
 // InheritWatermark is like RaiseWatermark, for a stamp that covers all GC rounds from before this process was a member.
 func (cs *Changes) InheritWatermark(stamp causal.Stamp) {
@@ -63,25 +75,45 @@ func (cs *Changes) InheritWatermark(stamp causal.Stamp) {
 	cs.watermark.isKnown = true
 }
 
-// noteMissedRounds raises the watermark to the present if GC rounds may have run without this member, because fallbacks
-// are limited, or because it has left the cluster and joined again. The caller holds installSem.
-func (cs *Changes) noteMissedRounds(d *ring.State) {
+// LastLateRecord returns the latest time that has been passed to NoteLateRecord.
+func (cs *Changes) LastLateRecord() causal.Stamp {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.watermark.lastLateRecord
+}
+
+// NoteLateRecord raises the Watermark to the time of a late record in this or another member's log. Unlike a collected
+// key, such a record can be more recent than maxTurnoverLag, so its time is also kept by itself.
+func (cs *Changes) NoteLateRecord(at causal.Stamp) {
+	cs.RaiseWatermark(at)
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.watermark.lastLateRecord = max(cs.watermark.lastLateRecord, at)
+}
+
+// noteMissedRaises raises the watermark to the present if GC rounds may have run without this member, because fallbacks
+// are limited, or because it has left the cluster and joined again. It does the same while late records may be lost
+// unnoticed: an expelled member cannot report its own, and if several members leave at once, one missed report can hide all
+// records of a change. The caller holds installSem.
+func (cs *Changes) noteMissedRaises(d *ring.State) {
+	going := slices.DeleteFunc(slices.Clone(d.Members), func(m ring.Member) bool { return m.Going == "" })
+	losesReports := len(going) > 1 || len(going) == 1 && going[0].Going == ring.Expelled
+	missesRaises := losesReports || d.LimitsFallbacks()
+
 	w := &cs.watermark
 	isMember := cs.partitions.isMember(d)
-	if isMember && (w.missesRounds || d.LimitsFallbacks()) {
-		cs.RaiseWatermark(0)
+	if isMember && (w.missesRaises || missesRaises) {
+		cs.RaiseWatermarkToNow()
 	}
 
 	w.hasBeenMember = w.hasBeenMember || isMember
-	w.missesRounds = d.LimitsFallbacks() || w.hasBeenMember && !isMember
+	w.missesRaises = missesRaises || w.hasBeenMember && !isMember
 }
 
-// noteIfLate raises the watermark to the time of the transaction's record, if that is later than the given timestamp of
-// its change plus the maximum clock skew. No copy replaces such a record, although it may be the only one of its change:
-// a hint that is handed off after an outage can add a sibling, and a clock that was set back dates a renewal after its
-// expiry. A key that is new here is not merged with anything, so the log of its sender has the same change.
+// noteIfLate calls NoteLateRecord if the transaction's record is late for a change with the given timestamp. The record of a
+// fallback does not count, because the replicas log the change again when its hint is handed off.
 func (t *Tx) noteIfLate(changed causal.Stamp) {
-	if !t.log.copied && t.prevObject != nil && t.store.Changes.latestWriteTime(changed).Before(t.log.at.Time()) {
-		t.store.Changes.RaiseWatermark(t.log.at)
+	if !t.log.copied && t.state.Held && t.store.Changes.latestWriteTime(changed).Before(t.log.at.Time()) {
+		t.store.Changes.NoteLateRecord(t.log.at)
 	}
 }

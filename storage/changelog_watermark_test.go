@@ -57,6 +57,25 @@ func (s *rolloutStore) joinVersion(actor causal.Actor, age time.Duration, edit f
 	must.Do(s.t, c.Wait(s.t.Context()))
 }
 
+func asCopy(tx *Tx, o *causal.Object) *causal.Object {
+	tx.Copied()
+	return o
+}
+
+func asHandoff(tx *Tx, o *causal.Object) *causal.Object {
+	tx.HandedOff()
+	return o
+}
+
+// markGoing returns an edit that starts the removal of the members with the given indexes.
+func markGoing(how ring.Going, indexes ...int) func(*ring.State) {
+	return func(d *ring.State) {
+		for _, i := range indexes {
+			d.Members[i].Going = how
+		}
+	}
+}
+
 // A reader is ten minutes behind when a majority of the replicas changes, and the newest collected key is an hour older.
 // It continues, unless something has happened meanwhile whose record may now be lost.
 func TestWatermark_ResetsOnlyReadersBehindIt(t *testing.T) {
@@ -70,7 +89,7 @@ func TestWatermark_ResetsOnlyReadersBehindIt(t *testing.T) {
 		"nothing":                 {},
 		"older key collected":     {meanwhile: func(s *rolloutStore) { s.Changes.RaiseWatermark(ago(12 * time.Minute)) }},
 		"key within the skew":     {meanwhile: func(s *rolloutStore) { s.Changes.RaiseWatermark(ago(11 * time.Minute)) }, wantsReset: true},
-		"round of an old release": {meanwhile: func(s *rolloutStore) { s.Changes.RaiseWatermark(0) }, wantsReset: true},
+		"round of an old release": {meanwhile: func(s *rolloutStore) { s.Changes.RaiseWatermarkToNow() }, wantsReset: true},
 		"no watermark inherited":  {isUnknown: true, wantsReset: true},
 		"expiry log":              {readsLog: 1 | logFlagExpiries, wantsReset: true},
 		"restart": {wantsReset: true, meanwhile: func(s *rolloutStore) {
@@ -87,27 +106,40 @@ func TestWatermark_ResetsOnlyReadersBehindIt(t *testing.T) {
 			s.install(nil, 101, 102, 105)
 			s.install(nil, s.NodeID(), 101, 102, 105)
 		}},
+		"one member leaves": {meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Leaves, 1), s.NodeID(), 101, 102) }},
+		"two members leave": {wantsReset: true, meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Leaves, 1, 2), s.NodeID(), 101, 102) }},
+		"member expelled":   {wantsReset: true, meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Expelled, 1), s.NodeID(), 101, 102) }},
+		"late new key":      {wantsReset: true, meanwhile: func(s *rolloutStore) { s.joinVersion(1, time.Hour, nil) }},
+		"handoff after the copy": {wantsReset: true, meanwhile: func(s *rolloutStore) {
+			s.joinVersion(1, time.Hour, asCopy)
+			s.joinVersion(1, time.Hour, asHandoff)
+		}},
+		"renewal before the copy": {meanwhile: func(s *rolloutStore) {
+			s.install(func(d *ring.State) {
+				for i := range d.Layout {
+					d.Layout[i] = ring.Entry{Serving: []ring.NodeID{101, 102, 105}, Next: []ring.NodeID{s.NodeID(), 101, 102}, Phase: ring.PhaseCopy}
+				}
+			}, s.NodeID(), 101, 102)
+			s.joinVersion(1, time.Hour, func(_ *Tx, o *causal.Object) *causal.Object { return o.Renew(time.Now().Add(time.Hour).UnixMilli()) })
+		}},
 		"timely merge": {meanwhile: func(s *rolloutStore) {
-			s.joinVersion(1, time.Hour, nil)
+			s.joinVersion(1, time.Hour, asCopy)
 			s.joinVersion(2, time.Second, nil)
 		}},
 		"late merge": {wantsReset: true, meanwhile: func(s *rolloutStore) {
-			s.joinVersion(1, time.Hour, nil)
+			s.joinVersion(1, time.Hour, asCopy)
 			s.joinVersion(2, 30*time.Minute, nil)
 		}},
 		"late copy": {meanwhile: func(s *rolloutStore) {
-			s.joinVersion(1, time.Hour, nil)
-			s.joinVersion(2, 30*time.Minute, func(tx *Tx, o *causal.Object) *causal.Object {
-				tx.Copied()
-				return o
-			})
+			s.joinVersion(1, time.Hour, asCopy)
+			s.joinVersion(2, 30*time.Minute, asCopy)
 		}},
 		"timely renewal": {meanwhile: func(s *rolloutStore) {
-			s.joinVersion(1, time.Hour, nil)
+			s.joinVersion(1, time.Hour, asCopy)
 			s.joinVersion(1, time.Hour, func(tx *Tx, _ *causal.Object) *causal.Object { return tx.Object().Renew(time.Now().UnixMilli()) })
 		}},
 		"renewal after its expiry": {wantsReset: true, meanwhile: func(s *rolloutStore) {
-			s.joinVersion(1, time.Hour, nil)
+			s.joinVersion(1, time.Hour, asCopy)
 			s.joinVersion(1, time.Hour, func(tx *Tx, _ *causal.Object) *causal.Object {
 				return tx.Object().Renew(time.Now().Add(-time.Hour).UnixMilli())
 			})
@@ -181,4 +213,33 @@ func TestWatermark_KeepsReleasedTurnover(t *testing.T) {
 		s.reopen()
 		s.wantReset(reader, true)
 	})
+}
+
+// A reader that is only seconds behind continues when a majority of the replicas changes, unless it is behind a late record,
+// whose copies it has already passed. That holds for both kinds of log, also before the first GC round.
+func TestWatermark_RecentLateRecord(t *testing.T) {
+	for _, log := range []uint64{1, 1 | logFlagExpiries} {
+		for _, isReaping := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newRolloutStore(t)
+				setReaping := func(d *ring.State) { d.Reaping = isReaping }
+				s.Changes.InheritWatermark(1)
+				time.Sleep(10 * time.Minute)
+
+				s.joinVersion(1, time.Hour, asCopy)
+				behind := newLogConsumer(log, causal.StampOf(time.Now()))
+				time.Sleep(time.Second)
+				s.joinVersion(1, time.Hour, func(_ *Tx, o *causal.Object) *causal.Object {
+					return o.Renew(time.Now().Add(-5 * time.Minute).UnixMilli())
+				})
+				time.Sleep(time.Second)
+				current := newLogConsumer(log, causal.StampOf(time.Now()))
+
+				time.Sleep(time.Second)
+				s.install(setReaping, s.NodeID(), 103, 104)
+				s.wantReset(behind, true)
+				s.wantReset(current, false)
+			})
+		}
+	}
 }

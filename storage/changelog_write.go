@@ -13,10 +13,11 @@ import (
 
 // txLogState is the change log state of a Tx.
 type txLogState struct {
-	number   uint64 // ID of the bucket's change log; 0 if it has none
-	expiries uint64 // likewise for its expiry log
-	at       causal.Stamp
-	copied   bool
+	number    uint64 // ID of the bucket's change log; 0 if it has none
+	expiries  uint64 // likewise for its expiry log
+	at        causal.Stamp
+	copied    bool // see Tx.Copied
+	isHandoff bool // see Tx.HandedOff
 }
 
 // Copied marks the transaction as a copy from another replica during a rebalance. Its change log record is backdated to
@@ -29,7 +30,23 @@ type txLogState struct {
 //
 // A cursor is not rewound for a member that joined and left after it was issued. The write time therefore includes the
 // maximum clock skew, or the record of a write by a slower clock could precede that cursor.
+//
+// Every write to a replica that does not serve the partition counts as a copy. A renewal, for example, can bring an old
+// value to a joining replica before the rebalance does, and which of the two comes first must not matter.
 func (t *Tx) Copied() { t.log.copied = true }
+
+// HandedOff marks the transaction as the delivery of a hint. Its object is then logged as if it were new here, even if
+// nothing changes. A hint shows that a replica has missed a write, so a feed may have read the key without it, or from the
+// hint alone. This record follows every such read.
+func (t *Tx) HandedOff() { t.log.isHandoff = t.log.number != 0 }
+
+// loggedObject returns the stored object, whose versions have been logged before, or nil if they must be logged again.
+func (t *Tx) loggedObject() *causal.Object {
+	if t.log.isHandoff {
+		return nil
+	}
+	return t.prevObject
+}
 
 // beginLog timestamps the write and registers it as in flight, if its bucket has a change log. The caller holds the key
 // lock.
@@ -43,6 +60,8 @@ func (t *Tx) beginLog(segment ring.Segment) {
 	if t.log.number == 0 {
 		return
 	}
+
+	t.log.copied = t.state.Held && !slices.Contains(t.state.Entry.Serving, t.store.Partitions.self)
 
 	// If an earlier write of a unit shares the lock, its timestamp stays registered and covers this write too.
 	inFlight := &t.store.Changes.inFlight[segment]
@@ -76,7 +95,7 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	var few [4]causal.Dot
 	dots := few[:0]
 	if !t.keepActor {
-		dots = appendNewDots(dots, t.prevObject, t.object)
+		dots = appendNewDots(dots, t.loggedObject(), t.object)
 		dots = appendConcurrentDots(dots, t.object)
 		dots = appendReversalDot(dots, t.prevObject, t.object)
 		dots = appendPinDot(dots, t.prevObject, t.object)
@@ -88,23 +107,37 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 		return 0, nil
 	}
 
-	newest := max(copyStamp(t.object), copyStamp(t.hint.objectOrNil()))
-	t.noteIfLate(newest)
+	at, isRetained := t.dateRecord(max(copyStamp(t.object), copyStamp(t.hint.objectOrNil())))
+	if !isRetained {
+		return 0, nil
+	}
 
-	at := t.log.at
+	// The sequence number starts again with each process, so it could overwrite an earlier record of a backdated time.
 	count := t.store.Changes.seq.Add(1)
-	// Backdate the record of a copy; see Tx.Copied. Its count is derived from the object instead of a sequence number.
-	if written := t.store.Changes.latestWriteTime(newest); t.log.copied && written.Before(at.Time()) {
-		if written.Before(at.Time().Add(-t.store.Changes.retention() - retentionSlack)) {
-			return 0, nil
-		}
-		at = causal.StampOf(written)
+	if at != t.log.at {
 		count = uint32(t.pos) ^ uint32(dots[0].Actor)
 	}
 
 	key := changeKey(t.log.number, at, count)
 	value := encodeChange(Change{Key: t.key, Dots: dots, Copied: t.log.copied, Version: t.loggedVersion()})
 	return len(key) + len(value), b.Set(key, value, nil)
+}
+
+// dateRecord returns the timestamp of the transaction's record of a change that was made at the given time. It backdates the
+// record of a copy (see Tx.Copied), and reports false if that puts it beyond the retention.
+//
+// The logical component of a backdated timestamp comes from the key's position, because a batch writes many keys in one
+// millisecond, and a page of the log cannot end between equal timestamps.
+func (t *Tx) dateRecord(changed causal.Stamp) (at causal.Stamp, isRetained bool) {
+	t.noteIfLate(changed)
+
+	now := t.log.at.Time()
+	written := t.store.Changes.latestWriteTime(changed)
+	if !t.log.copied || !written.Before(now) {
+		return t.log.at, true
+	}
+	oldest := now.Add(-t.store.Changes.retention() - retentionSlack)
+	return causal.StampOf(written) | causal.Stamp(uint16(t.pos>>32)), !written.Before(oldest)
 }
 
 // copyStamp returns the write time to which the record of a copy of o is backdated. In a linearizable bucket, a get
@@ -272,7 +305,7 @@ func (t *Tx) logRenewals(b *pebble.Batch) (size int, err error) {
 	if t.log.number == 0 || !t.store.Changes.logsRenewals.Load() {
 		return 0, nil
 	}
-	for _, pair := range [...]struct{ old, now *causal.Object }{{t.prevObject, t.object}, {t.prevHint.objectOrNil(), t.hint.objectOrNil()}} {
+	for _, pair := range [...]struct{ old, now *causal.Object }{{t.loggedObject(), t.object}, {t.prevHint.objectOrNil(), t.hint.objectOrNil()}} {
 		revision := pair.now.LastRevision()
 		if !pair.now.IsRenewed() || revision == pair.old.LastRevision() {
 			continue

@@ -12,7 +12,8 @@ import (
 
 // An expiry log is a second change log of a bucket, whose records are dated at the time when their keys expire.
 // Changes.Read returns records only up to the present, so each appears when it is due, without a timer or a scan. Every
-// object with a causal.Object.FinalExpiry that was stored while the log was enabled has a record after that time.
+// object with a causal.Object.FinalExpiry that was stored while the log was enabled has a record after that time,
+// unless it was copied here when that time was beyond the retention.
 //
 // A record shows only that this replica's copy has expired. Its reader must find out whether the others agree.
 
@@ -44,9 +45,10 @@ func (t *Tx) expiryRecordTime(expiry int64) causal.Stamp {
 	return causal.StampOf(time.UnixMilli(expiry).Add(expiryRecordDelay)) | causal.Stamp(uint16(t.pos))
 }
 
-// expiryRecordKey returns the Pebble key of a record in an expiry log, as drawn in doc.go.
-func (t *Tx) expiryRecordKey(at causal.Stamp) []byte {
-	key := append(changeKey(t.log.expiries, at, 0), byte(len(t.key.Bucket)))
+// expiryRecordKey returns the Pebble key of a record in an expiry log, as drawn in doc.go. The flags take the place of the
+// count, and are 0 or changeFlagCopied.
+func (t *Tx) expiryRecordKey(at causal.Stamp, flags uint32) []byte {
+	key := append(changeKey(t.log.expiries, at, flags), byte(len(t.key.Bucket)))
 	return append(append(key, t.key.Bucket...), t.key.Key...)
 }
 
@@ -61,6 +63,7 @@ func decodeExpiryRecord(key, value []byte) (Change, error) {
 	return Change{
 		Key:     Key{Bucket: name[:bucketLen], Key: name[bucketLen:]},
 		At:      causal.Stamp(binary.BigEndian.Uint64(key[9:])),
+		Copied:  key[changeKeySize-1]&changeFlagCopied != 0,
 		Expiry:  int64(binary.BigEndian.Uint64(value)),
 		Version: causal.Stamp(binary.BigEndian.Uint64(value[8:])),
 	}, nil
@@ -69,7 +72,7 @@ func decodeExpiryRecord(key, value []byte) (Change, error) {
 // logExpiry updates the key's record in the bucket's expiry log, and returns the size of the record that it adds to b.
 // Hints get no record, because the replicas that receive them do.
 func (t *Tx) logExpiry(b *pebble.Batch) (size int, err error) {
-	if t.log.expiries == 0 || t.object == t.prevObject {
+	if t.log.expiries == 0 || t.object == t.loggedObject() {
 		return 0, nil
 	}
 	previous := t.prevObject.FinalExpiry()
@@ -77,18 +80,27 @@ func (t *Tx) logExpiry(b *pebble.Batch) (size int, err error) {
 
 	// Delete a record that is not due yet, so that a key has only one however often it is renewed.
 	if at := t.expiryRecordTime(previous); expiry != previous && at > t.log.at && !t.mayRemoveExpiredValue(previous) {
-		if err := b.Delete(t.expiryRecordKey(at), nil); err != nil {
+		if err := b.Delete(t.expiryRecordKey(at, 0), nil); err != nil {
 			return 0, err
 		}
 	}
 
 	at := t.expiryRecordTime(expiry)
-	if expiry == 0 || expiry == previous && at <= t.log.at {
+	if expiry == 0 || expiry == t.loggedObject().FinalExpiry() && at <= t.log.at {
 		return 0, nil
 	}
 
-	// Readers may have passed any time before this write began.
-	key := t.expiryRecordKey(max(at, t.log.at))
+	// Readers may have passed any time before this write began. A copy is backdated nevertheless, as in a change log, or each
+	// rebalance would repeat the events of a whole grace period.
+	key := t.expiryRecordKey(max(at, t.log.at), 0)
+	dated, isRetained := t.dateRecord(max(at, copyStamp(t.object)))
+	if dated != t.log.at && t.store.Changes.backdatesExpiries.Load() {
+		if !isRetained {
+			return 0, nil
+		}
+		key = t.expiryRecordKey(dated, changeFlagCopied)
+	}
+
 	value := binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(expiry))
 	value = binary.BigEndian.AppendUint64(value, uint64(t.object.VersionStamp()))
 	return len(key) + len(value), b.Set(key, value, nil)

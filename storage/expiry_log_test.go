@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -152,5 +153,32 @@ func TestExpiryLog_Truncate(t *testing.T) {
 		if got := s.countRecords(); got != 0 {
 			t.Errorf("got %d records without the setting", got)
 		}
+	})
+}
+
+// The record of a copy that has long expired precedes every current reader. One that has rewound its position for copies,
+// because a member was removed, finds it.
+func TestExpiryLog_CopyIsBackdated(t *testing.T) {
+	withExpiryLog(t, func(t *testing.T, s expiryStore) {
+		state := stateWithChangeLog(3, 2, s.NodeID())
+		state.Buckets[0].Expiries = 2
+		state.Format = formatlevel.BackdatedExpiries
+		must.Do(t, s.Install(state))
+
+		written := s.Clock.hybrid.Next(0)
+		write := causal.Write{Dot: causal.Dot{Actor: 5, Counter: 1}, Stamp: written, Expiry: time.Now().UnixMilli() + 1, Policy: causal.LWW, Generation: 1}
+		time.Sleep(time.Hour)
+		s.wantDue()
+
+		must.Do(t, s.WriteSynced(t.Context(), testKey(1), KindRepair, func(tx *Tx) error {
+			tx.Copied()
+			tx.Join(tx.Object().Put(write))
+			return nil
+		}))
+		time.Sleep(time.Second)
+		s.wantDue()
+
+		s.log.cursor.Copies = written
+		s.wantDue("key-1")
 	})
 }

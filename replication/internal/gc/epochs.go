@@ -182,7 +182,9 @@ func (gc *Collector) epochTable(state *ring.State, partitions []ring.Partition) 
 			partitions = append(partitions, ring.Partition(p))
 		}
 	}
-	resp := &roundResponse{Epochs: make([]epochPair, len(partitions)), Watermark: gc.opts.Store.Changes.Watermark()}
+	resp := &roundResponse{
+		Epochs: make([]epochPair, len(partitions)), Watermark: gc.reportedWatermark(), LastLateRecord: gc.opts.Store.Changes.LastLateRecord(),
+	}
 	for i, p := range partitions {
 		e := gc.opts.Store.Epochs.Of(p)
 		resp.Epochs[i] = epochPair{e.Raised, e.Committed, e.Awaited}

@@ -20,24 +20,42 @@ func purgeWatermark(o *causal.Object) causal.Stamp {
 	return max(o.MaxStamp(), o.Ballot(), causal.StampOf(time.UnixMilli(lastExpiry(o))))
 }
 
-// inheritWatermark raises the store's watermark to those of the other members, once this node is one of them. It does so
-// again when a layout change begins, because a member that leaves may have raised its own for a late record.
+// raiseWatermark raises the store's watermark to that of a message, or to the present if the sender knows none.
+func (gc *Collector) raiseWatermark(reported causal.Stamp) {
+	if reported == 0 {
+		gc.opts.Store.Changes.RaiseWatermarkToNow()
+	}
+	gc.opts.Store.Changes.RaiseWatermark(reported)
+}
+
+// reportedWatermark returns the store's watermark for a message.
+func (gc *Collector) reportedWatermark() causal.Stamp {
+	if watermark, isKnown := gc.opts.Store.Changes.Watermark(); isKnown {
+		return max(watermark, emptyWatermark)
+	}
+	return 0
+}
+
+// inheritWatermark raises the store's watermark to those of the other members, once this node is one of them. From then on
+// it queries only the members that are leaving, because they may raise their own for a late record.
 //
 // Until it succeeds, the store assumes that a key may have been collected at any time, so a failure is only retried.
 func (gc *Collector) inheritWatermark(state *ring.State) {
-	watermark := gc.opts.Store.Changes.Watermark()
-	isNewChange := state.Change != nil && state.Change.Applied != gc.inheritedChange
 	hasChangeLog := slices.ContainsFunc(state.Buckets, func(b ring.Bucket) bool { return b.Changes != 0 })
-	if watermark != 0 && !isNewChange || !hasChangeLog || !state.IsMember(gc.opts.Self) {
+	if !hasChangeLog || !state.IsMember(gc.opts.Self) {
 		return
 	}
+
+	changes := gc.opts.Store.Changes
+	watermark := gc.reportedWatermark()
+	wasKnown := watermark != 0
 	if !state.Reaping {
 		watermark = max(watermark, emptyWatermark)
 	}
 
 	hasFailed := false
 	for _, m := range state.Members {
-		if m.ID == gc.opts.Self || !gc.isUp(m.ID) {
+		if m.ID == gc.opts.Self || !gc.isUp(m.ID) || wasKnown && m.Going == "" {
 			continue
 		}
 		resp, err := gc.callMember(gc.Context(), m.ID, roundRequest{Kind: kindEpochTable, Partitions: []ring.Partition{0}})
@@ -47,14 +65,13 @@ func (gc *Collector) inheritWatermark(state *ring.State) {
 			continue
 		}
 		watermark = max(watermark, resp.Watermark)
+		changes.NoteLateRecord(resp.LastLateRecord)
 	}
 
-	// One member's watermark covers all rounds. If no member has one, 0 selects the present.
+	// One member's watermark covers all rounds. If no member has one, only the present does.
 	if watermark == 0 && hasFailed {
 		return
 	}
-	gc.opts.Store.Changes.InheritWatermark(watermark)
-	if isNewChange {
-		gc.inheritedChange = state.Change.Applied
-	}
+	gc.raiseWatermark(watermark)
+	changes.InheritWatermark(watermark)
 }

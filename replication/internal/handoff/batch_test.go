@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // DeliverBatch records the size of a batch, and delivers all of its objects except that of rejectInBatch.
@@ -67,4 +68,8 @@ func TestHandoff_BatchKeepsRejectedHints(t *testing.T) {
 			t.Errorf("%d hints remain after the batches %v were rejected, want %d", left, env.batches, len(keys))
 		}
 	})
+}
+
+func (env *testEnv) DeliverHint(ctx context.Context, to ring.NodeID, key storage.Key, object *causal.Object) error {
+	return env.Deliver(ctx, to, key.Bucket, key.Key, object)
 }

@@ -215,7 +215,7 @@ func (h *Handoff) sendObject(key storage.Key, object *causal.Object, recipients 
 		h.opts.Budget.Pay(object.Size())
 
 		ctx, cancel := clock.WithTimeout(h.Context(), h.opts.Clock, h.deliveryTimeout(object.Size()))
-		err := h.opts.Cluster.Deliver(ctx, id, key.Bucket, key.Key, object)
+		err := h.opts.Cluster.DeliverHint(ctx, id, key, object)
 		cancel()
 		if err != nil {
 			h.Update(func(s *Stats) { s.Failed++ })
@@ -246,6 +246,7 @@ func (h *Handoff) absorbHint(key storage.Key) {
 		}
 
 		tx.Join(stored.Object)
+		tx.HandedOff()
 		ref := *stored
 		// The new mark keeps acks for the old content from deleting the reference.
 		ref.Object = nil

@@ -22,9 +22,9 @@ import (
 // Cluster is the view of the cluster that a Handoff needs.
 type Cluster interface {
 	background.Node
-	// Deliver merges an object into a primary's copy. It returns nil once the primary has fsynced the result.
-	Deliver(ctx context.Context, to ring.NodeID, bucket, key string, object *causal.Object) error
-	// DeliverBatch is Deliver for several objects. It returns a bitmap of those that the primary has fsynced.
+	// DeliverHint merges an object into a primary's copy. It returns nil once the primary has fsynced the result.
+	DeliverHint(ctx context.Context, to ring.NodeID, key storage.Key, object *causal.Object) error
+	// DeliverBatch is DeliverHint for several objects. It returns a bitmap of those that the primary has fsynced.
 	DeliverBatch(ctx context.Context, to ring.NodeID, records []storage.Record) (stored []byte, err error)
 }
 

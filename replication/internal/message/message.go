@@ -31,6 +31,9 @@ type Join struct {
 	// set it, so it is safe in a mixed-version cluster.
 	WantsPrior bool
 
+	// IsHandoff marks the Repair that delivers a hint; see storage.Tx.HandedOff. Older nodes ignore it.
+	IsHandoff bool
+
 	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
 	Ballot ballot.Ballot
 
@@ -62,6 +65,7 @@ const (
 	joinWantsPrior   = 1 << 2
 	joinHasBallot    = 1 << 3
 	joinHasDelta     = 1 << 4
+	joinIsHandoff    = 1 << 5
 	readNoValue      = 1 << 0
 	ackSynced        = 1 << 0
 	ackHasConcurrent = 1 << 1 // ack flag: the replica has versions concurrent with the write; older nodes ignore it
@@ -86,7 +90,7 @@ func (m *Join) Encode() []byte {
 // Append is like Encode, but appends to b.
 func (m *Join) Append(b []byte) []byte {
 	flagsAt := len(b)
-	b = append(b, bitIf(m.Unsynced, joinUnsynced)|bitIf(m.Repair, joinRepair)|bitIf(m.WantsPrior, joinWantsPrior))
+	b = append(b, bitIf(m.Unsynced, joinUnsynced)|bitIf(m.Repair, joinRepair)|bitIf(m.WantsPrior, joinWantsPrior)|bitIf(m.IsHandoff, joinIsHandoff))
 	b = binary.AppendUvarint(b, uint64(m.W))
 	b = codec.AppendKey(b, m.Key)
 	b = binary.AppendUvarint(b, uint64(len(m.Targets)))
@@ -131,6 +135,7 @@ func (m *Join) DecodeHeader(b []byte) (object []byte, err error) {
 	flags := r.Byte()
 	*m = Join{Unsynced: flags&joinUnsynced != 0, Repair: flags&joinRepair != 0, W: int(r.Uvarint(maxTargets))}
 	m.WantsPrior = flags&joinWantsPrior != 0
+	m.IsHandoff = flags&joinIsHandoff != 0
 	m.Key = readKey(&r)
 	for range r.Uvarint(maxTargets) {
 		m.Targets = append(m.Targets, ring.NodeID(r.Uint64()))

@@ -15,7 +15,7 @@ import (
 func (p *Peers) DeliverBatch(ctx context.Context, to ring.NodeID, records []storage.Record) (stored []byte, err error) {
 	var body []byte
 	for _, r := range records {
-		m := message.Join{Repair: true, Key: r.Key, Object: r.Object}
+		m := message.Join{Repair: true, IsHandoff: true, Key: r.Key, Object: r.Object}
 		body = codec.Append(body, p.AppendEpochs(m.Encode(), r.Key.Position().Partition(p.ClusterState().Partitions)))
 	}
 	return p.Call(ctx, to, rpc.Call{Method: message.MethodJoinBatch, Class: rpc.Bulk, Body: body})

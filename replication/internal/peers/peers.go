@@ -151,10 +151,18 @@ func (p *Peers) CallWithEpochs(ctx context.Context, to ring.NodeID, partition ri
 	return body, err
 }
 
-// Deliver merges an object into a primary's copy, and returns once that node has fsynced it. Read repair and hinted
-// handoff use it.
+// Deliver merges an object into a primary's copy, and returns once that node has fsynced it. Read repair, anti-entropy
+// and rebalancing use it.
 func (p *Peers) Deliver(ctx context.Context, to ring.NodeID, bucket, key string, object *causal.Object) error {
-	m := message.Join{Repair: true, Key: storage.Key{Bucket: bucket, Key: key}, Object: object}
+	return p.sendRepair(ctx, to, message.Join{Repair: true, Key: storage.Key{Bucket: bucket, Key: key}, Object: object})
+}
+
+// DeliverHint is Deliver for hinted handoff.
+func (p *Peers) DeliverHint(ctx context.Context, to ring.NodeID, key storage.Key, object *causal.Object) error {
+	return p.sendRepair(ctx, to, message.Join{Repair: true, IsHandoff: true, Key: key, Object: object})
+}
+
+func (p *Peers) sendRepair(ctx context.Context, to ring.NodeID, m message.Join) error {
 	partition := m.Key.Position().Partition(p.ClusterState().Partitions)
 	resp, err := p.CallWithEpochs(ctx, to, partition, rpc.Call{Method: message.MethodJoin, Class: rpc.Bulk, Body: m.Encode()})
 	switch {

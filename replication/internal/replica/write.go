@@ -101,6 +101,9 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		m.Prior = tx.Metadata().Revision()
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
+		if m.IsHandoff {
+			tx.HandedOff()
+		}
 		if len(m.Targets) > 0 {
 			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, tx.Now(), r.opts.Rand()))
 		}
