@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
-	"strings"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
@@ -28,7 +26,6 @@ type Consumer struct {
 	exactUntil causal.Stamp // the latest known start of a member's change log; see canCompactCursor
 	listing    *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
 	delivered  deliveredSet
-	mark       recordMark                // set if the last event's record in an expiry log is followed by one with the same timestamp
 	retryAt    map[ring.NodeID]time.Time // when to retry members whose change log could not be read
 	reachedEnd map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
 	lastMember int                       // round-robin counter that selects the member whose change log is read next
@@ -76,6 +73,7 @@ func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, erro
 		c.Close()
 		return nil, err
 	}
+	c.forgetDeliveries()
 	return c, nil
 }
 
@@ -156,8 +154,6 @@ func (c *Consumer) resolveStart(state *ring.State) error {
 	c.resumeFrom(cur)
 	if cur.listing {
 		c.listing = &keyListing{after: cur.after}
-	} else {
-		c.mark = recordMark(cur.after)
 	}
 	return nil
 }
@@ -179,7 +175,7 @@ func (c *Consumer) startNow(state *ring.State) {
 func (c *Consumer) startListing(state *ring.State, reset bool) {
 	c.startNow(state)
 	c.listing = &keyListing{resetPending: reset}
-	c.delivered = deliveredSet{}
+	c.forgetDeliveries()
 	c.sawUnreplicated = false
 	c.unreplicated = nil
 	if reset {
@@ -203,7 +199,6 @@ func (c *Consumer) Cursor() string {
 	}
 	switch {
 	case c.listing == nil:
-		cur.after = string(c.mark)
 	case c.listing.resetPending:
 		// The consumer has not received the pending Reset event, so invalidate the cursor to make a resumed feed send
 		// it.
@@ -418,47 +413,53 @@ func hasEveryMajority(state *ring.State, members map[ring.NodeID]causal.Stamp) b
 // advances the consumer's position in that log past them. It stops early at maxBatchBytes, and before an event with a
 // large value unless that event is the first.
 func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage) (changes []request.Event, err error) {
+	// An event's cursor resumes at the next record that has an event, so it is known only once that has been found.
+	setLastCursor := func() {
+		if len(changes) > 0 {
+			changes[len(changes)-1].Cursor = c.Cursor()
+		}
+	}
+
 	from := c.positions[id]
 	size := 0
+	hasLargeValue := false
 	for i, e := range p.events {
-		isRepeat := c.delivered.contains(e) || c.mark.covers(id, e.logRecord)
-		if isRepeat || e.isSkipped || !strings.HasPrefix(e.key, c.opts.Prefix) {
-			continue
-		}
-
-		size += e.size
-		if len(changes) > 0 && (e.largeBytes > 0 || size > maxBatchBytes) {
-			return changes, nil
-		}
-		change, err := c.materializeEvent(ctx, e, size)
-		if err != nil {
-			return changes, err
-		}
-
-		// A proposal that a get has not returned may be chosen later, so its further records are no duplicates.
-		if !c.needsChosenValue(e) || isSameVersion(change.Value, e.value) {
-			c.delivered.add(e)
-		}
-
-		// The event's cursor resumes at the next record, not at the end of the page.
-		c.positions[id] = p.to
-		c.mark = ""
-		if i+1 < len(p.times) {
-			c.positions[id] = from.advanceTo(p.times[i+1])
-			if e.isExpiry() && p.times[i+1] == p.times[i] {
-				c.mark = markOf(id, e.logRecord)
+		if c.needsEvent(e, p.records[i]) {
+			setLastCursor()
+			size += e.size
+			hasLargeValue = hasLargeValue || e.largeBytes > 0
+			if len(changes) > 0 && (hasLargeValue || size > maxBatchBytes) {
+				return changes, nil
 			}
-		}
-		change.Cursor = c.Cursor()
 
-		changes = append(changes, change)
-		if e.largeBytes > 0 {
-			return changes, nil
+			change, err := c.deliver(ctx, e, size)
+			if err != nil {
+				return changes, err
+			}
+			changes = append(changes, change)
+		} else if last, ok := c.delivered.previous[e.key]; ok && c.delivered.current[e.key] == nil {
+			c.remember(e.key, last) // the key's floor would otherwise precede this record
+		}
+
+		if i+1 < len(p.records) {
+			c.positions[id] = from.advanceBetween(p.records[i], p.records[i+1])
 		}
 	}
 
 	c.positions[id] = p.to
+	setLastCursor()
 	return changes, nil
+}
+
+// deliver returns the consumer's copy of an event, and remembers it. size is as for materializeEvent.
+func (c *Consumer) deliver(ctx context.Context, e *event, size int) (request.Event, error) {
+	change, err := c.materializeEvent(ctx, e, size)
+
+	// A proposal that a get has not returned may be chosen later, so its further records are no duplicates.
+	if err == nil && (!c.needsChosenValue(e) || isSameVersion(change.Value, e.value)) {
+		c.remember(e.key, stateOf(e))
+	}
+	return change, err
 }
 
 // adoptState switches to a newer cluster state. If the bucket's change log was replaced by a new one, the feed sends a
@@ -518,7 +519,7 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 		p, end, ok := t.pageAfter(next.at)
 		switch {
 		case p != nil:
-			return p.sliceFrom(next.at), statusMore
+			return c.refreshPage(ctx, id, p.sliceFrom(next))
 		case ok && (end >= next.at || c.reachedEnd[id]):
 			return eventPage{to: next.advanceTo(max(end, next.at))}, statusAtEnd
 		}
@@ -529,7 +530,7 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 	if now.Before(c.retryAt[id]) || !c.isUp(id) {
 		return eventPage{to: next}, statusUnavailable
 	}
-	p, resp, err := c.stream.readPage(ctx, id, next, 0)
+	p, resp, err := c.stream.readPage(ctx, id, next, 0, c.canUse)
 
 	// A member's clock never goes back, so a position beyond it was estimated from a clock that is ahead by more than
 	// the maximum skew. The member's changes up to that position would be skipped.
@@ -553,57 +554,16 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 	return *p, statusAtEnd
 }
 
-// sliceFrom returns the part of the page whose change log records have the given timestamp or a later one.
-func (p *eventPage) sliceFrom(at causal.Stamp) eventPage {
-	i := sort.Search(len(p.times), func(i int) bool { return p.times[i] >= at })
-	return eventPage{events: p.events[i:], times: p.times[i:], to: p.to}
-}
-
-// deliveredSet remembers the last event returned for each recent key, to suppress the duplicates from the other
-// replicas' change logs. It approximates LRU eviction with two maps: when current is full, it replaces previous.
-type deliveredSet struct{ current, previous map[string]keyState }
-
-// keyState identifies the version of a key that an event reflected.
-type keyState struct {
-	seen     causal.Context
-	revision causal.Revision
-
-	isLinearizableDelete bool
-
-	// An expiry event has neither seen nor revision, because its key may have been collected.
-	expiry int64
-	at     time.Time
-}
-
-// maxDeliveredKeys bounds each of the two maps with which a consumer remembers recent keys to suppress duplicate
-// events. It exceeds the number of changes in one page of a change log.
-const maxDeliveredKeys = 4 * maxPageChanges
-
-// contains reports whether the consumer has already received an event for the version in e, or for a later one.
-func (t *deliveredSet) contains(e *event) bool {
-	if e.isExpiry() {
-		isSame := func(last keyState) bool { return last.expiry == e.logRecord.Expiry && last.at.Equal(e.at) }
-		return isSame(t.current[e.key]) || isSame(t.previous[e.key])
-	}
-	if e.isReversal {
-		return false
-	}
-	if e.isLinearizableDelete && !t.current[e.key].isLinearizableDelete {
-		return false
-	}
-
-	for _, half := range []map[string]keyState{t.current, t.previous} {
-		if last, ok := half[e.key]; ok && e.seen.Len() > 0 && last.seen.Includes(e.seen) && !e.revision.Renews(last.revision) {
-			return !e.mayHaveNewPins || !e.seen.Includes(last.seen)
+// refreshPage returns a buffered page, after it has read those keys again whose events are too old for this consumer.
+func (c *Consumer) refreshPage(ctx context.Context, id ring.NodeID, p eventPage) (eventPage, readStatus) {
+	for i, e := range p.events {
+		if c.canUse(e, p.records[i]) {
+			continue
 		}
+		if err := c.stream.resolvePage(ctx, id, c.positions[id], &p, c.canUse); err != nil {
+			return eventPage{to: c.positions[id]}, statusUnavailable
+		}
+		break
 	}
-	return false
-}
-
-func (t *deliveredSet) add(e *event) {
-	if t.current == nil || len(t.current) >= maxDeliveredKeys {
-		t.previous = t.current
-		t.current = make(map[string]keyState)
-	}
-	t.current[e.key] = keyState{e.seen, e.revision, e.isLinearizableDelete, e.logRecord.Expiry, e.at}
+	return p, statusMore
 }

@@ -25,7 +25,7 @@ type cursor struct {
 	after           string // where the listing of existing keys resumes; empty at its start
 	renewals        bool   // the cursor was issued by a feed that includes TTL renewals
 	sawUnreplicated bool   // see Consumer.sawUnreplicated
-	expiries        bool   // the cursor was issued by a feed of expiry events; after is then a recordMark
+	expiries        bool   // the cursor was issued by a feed of expiry events
 
 	times   []causal.Stamp // the timestamps to which a compact cursor rounds the positions down; nil in an exact cursor
 	members uint64         // in a parsed compact cursor, the hash of the members' IDs
@@ -79,12 +79,16 @@ func (c *cursor) String() string {
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint32(b, c.bucket), c.logNumber)
 
 	lowest := c.positions.minTimestamp()
-	b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(lowest)), uint64(len(c.positions)))
+	b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(lowest)), uint64(len(c.positions)+c.positions.countMarks()))
 	if c.times != nil {
 		b = c.positions.appendCompact(b, c.times)
 	} else {
 		for _, id := range slices.Sorted(maps.Keys(c.positions)) {
-			b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(c.positions[id].copies-lowest))
+			p := c.positions[id]
+			if p.mark != 0 {
+				b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(p.mark))
+			}
+			b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(p.copies-lowest))
 		}
 	}
 	return base64.RawURLEncoding.EncodeToString(append(b, c.after...))
@@ -122,10 +126,15 @@ func parseCursor(text string) (*cursor, error) {
 		for range n {
 			id := ring.NodeID(r.Uint64())
 			at := causal.Stamp(lowest + r.Uvarint(^lowest))
-			c.positions[id] = logPosition{at: at, copies: at}
+			p := logPosition{at: at, copies: at}
+			if first, isSecond := c.positions[id]; isSecond {
+				p.mark = recordMark(uint64(first.at) - lowest)
+			}
+			c.positions[id] = p
 		}
 	}
 
+	// Releases up to 0.12.0 end the cursor of an expiry feed with another kind of mark. Without it, a few events are repeated.
 	c.after = string(r.Rest())
 	r.Check(c.listing || c.expiries || c.after == "")
 	return c, r.Err()
@@ -175,75 +184,4 @@ func (c *cursor) hasRemovedMember(state *ring.State) bool {
 	}
 	ids := slices.Sorted(maps.Keys(uniformPositions(state, logPosition{})))
 	return hashMembers(ids) != c.members
-}
-
-// logPosition is how far one member's change log has been read. It has two timestamps: the field "at" for ordinary
-// records, and the field "copies" for records of versions that the member received in a rebalance. The second never
-// exceeds the first, and is rewound when a member is removed, so that writes copied from that member are not missed.
-type logPosition struct {
-	at, copies causal.Stamp
-	// The feed has read nothing from this change log yet. If the log starts later than this position, the feed may
-	// therefore skip ahead to its start instead of treating it as truncated.
-	maySkipToStart bool
-}
-
-// advanceTo returns the read position that results from reading all change log records older than the given timestamp.
-func (p logPosition) advanceTo(at causal.Stamp) logPosition {
-	return logPosition{at: max(p.at, at), copies: at}
-}
-
-// memberPositions has the read position in each member's change log.
-type memberPositions map[ring.NodeID]logPosition
-
-// uniformPositions returns the same change log read position for every member.
-func uniformPositions(state *ring.State, p logPosition) memberPositions {
-	ps := make(memberPositions, len(state.Members))
-	for _, m := range state.Members {
-		ps[m.ID] = p
-	}
-	return ps
-}
-
-func (ps memberPositions) hasRemovedMember(state *ring.State) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(ps)), func(id ring.NodeID) bool { return !state.IsMember(id) })
-}
-
-// minTimestamp returns the earliest read position in any member's change log.
-func (ps memberPositions) minTimestamp() causal.Stamp {
-	low := ^causal.Stamp(0)
-	for _, p := range ps {
-		low = min(low, p.copies)
-	}
-	return low
-}
-
-// updateMembers adapts a feed's read positions in the members' change logs to a new list of members.
-//
-// A new member's log may be the only record of some writes, so the feed must read it from before all of them. The old
-// replicas that took part in such a write already knew of the new member. If the feed had read their logs after the
-// write, it would have learned of that member from their responses. At least one of the feed's positions therefore
-// predates the write, so the new member's log is read from the lowest position, less maxSkew.
-//
-// A removed member's log may likewise have been the only record of some writes. A rebalance has since copied those
-// writes to other nodes, which logged them as copies, under the original write time. The feed therefore reads the
-// records of copies in all logs again, from the position that it had reached in the removed member's log.
-func (ps memberPositions) updateMembers(members []ring.Member, maxSkew time.Duration) {
-	lowest := ps.minTimestamp()
-	departedAt := ^causal.Stamp(0)
-	for id, p := range ps {
-		if !slices.ContainsFunc(members, func(m ring.Member) bool { return m.ID == id }) {
-			departedAt = min(departedAt, p.copies)
-			delete(ps, id)
-		}
-	}
-
-	for _, m := range members {
-		p, known := ps[m.ID]
-		if !known {
-			begin := causal.StampOf(lowest.Time().Add(-maxSkew))
-			p = logPosition{at: begin, copies: begin}
-		}
-		p.copies = min(p.copies, departedAt)
-		ps[m.ID] = p
-	}
 }

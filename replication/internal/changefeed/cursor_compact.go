@@ -132,13 +132,14 @@ func hashMembers(sorted []ring.NodeID) uint64 {
 }
 
 // canCompactCursor reports whether the consumer's cursor may round its positions down. A position that is rounded to
-// before the start of a change log would reset the feed, so all live members must have been read past exactUntil.
+// before the start of a change log would reset the feed, so all live members must have been read past exactUntil. Only an
+// exact cursor has room for marks.
 func (c *Consumer) canCompactCursor() bool {
 	maxExact := maxExactMembers
 	if c.opts.UntilNow {
 		maxExact = maxExactUntilNowMembers
 	}
-	if len(c.positions) <= maxExact || c.state.Format < formatlevel.CompactCursors {
+	if len(c.positions) <= maxExact || c.state.Format < formatlevel.CompactCursors || c.positions.countMarks() > 0 {
 		return false
 	}
 	return c.positions[c.state.Members[c.furthestBehind()].ID].copies > c.exactUntil

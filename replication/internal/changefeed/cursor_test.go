@@ -13,6 +13,7 @@ func TestCursor_RoundTrip(t *testing.T) {
 	for _, want := range []cursor{
 		{cluster: 1, bucket: 2, logNumber: 3, positions: memberPositions{7: {at: 99, copies: 99}}},
 		{cluster: 1, bucket: 2, logNumber: 1 << 60, positions: memberPositions{7: {at: 1 << 60, copies: 1 << 60}, 1 << 63: {at: 5, copies: 5}}, listing: true, after: "YQ"},
+		{cluster: 1, bucket: 2, logNumber: 3, positions: memberPositions{7: {at: 99, copies: 99, mark: 1 << 60}, 8: {at: 100, copies: 100}}},
 	} {
 		got, err := parseCursor(want.String())
 		if err != nil {
@@ -43,6 +44,7 @@ func TestCursor_RejectsOtherBucketOrCluster(t *testing.T) {
 func FuzzParseCursor(f *testing.F) {
 	c := cursor{cluster: 1, bucket: 2, logNumber: 3, positions: memberPositions{7: {at: 99, copies: 99}}}
 	f.Add(c.String())
+	f.Add((&cursor{positions: memberPositions{7: {at: 99, copies: 99, mark: 5}}}).String())
 	c.times = c.positions.roundingTimes(func(ring.NodeID) bool { return true })
 	f.Add(c.String())
 	f.Add("")

@@ -12,14 +12,11 @@ func TestDeliveredSet_ExpiredLinearizableValue(t *testing.T) {
 	value := &event{key: "k", seen: object.Context}
 	tombstone := &event{key: "k", seen: object.Context, isLinearizableDelete: true}
 
-	var delivered deliveredSet
-	delivered.add(value)
-	if !delivered.contains(value) || delivered.contains(tombstone) {
+	if !stateOf(value).includes(value) || stateOf(value).includes(tombstone) {
 		t.Fatal("after the value, only the value must count as a duplicate")
 	}
 
-	delivered.add(tombstone)
-	if !delivered.contains(tombstone) {
+	if !stateOf(tombstone).includes(tombstone) {
 		t.Error("the tombstone would be sent twice")
 	}
 }

@@ -13,10 +13,11 @@
 //
 // # Change feed
 //
-// Claim: a consumer that applies the events in order ends with the bucket's current state, or else receives a reset,
-// after which the feed lists all keys again. While the members stay the same and their logs are complete, that follows
-// from the above, because the feed reads every member's log. The rules cover the cases in which a log is gone, lacks a
-// record or misleads:
+// Claim: once writes and faults have ended, every consumer reaches the end of the feed, and one that applies the events in
+// order has the bucket's current state. It may receive a reset on the way, after which the feed lists all keys again. While
+// the members stay the same and their logs are complete, the feed finds every change, because it reads every member's log,
+// and "The last event" shows that no stale event follows. The rules cover the cases in which a log is gone, lacks a record
+// or misleads:
 //
 //  1. Removed members. A removed member's log is gone, but the writes that a consumer had not yet read there survive on
 //     the nodes to which a rebalance has copied them. Those nodes log them under the original write time
@@ -24,11 +25,12 @@
 //     only. It also discards its buffered pages, which lack them. The time of such a record includes the maximum clock
 //     skew, so that it follows every cursor from before the write, even one that does not list the member.
 //
-//  2. Collected deletes. A rebalance does not copy a key whose tombstone has been collected, so new replicas have no
-//     record of the delete. Each store therefore counts the removed members and added replicas, and reports its log as
-//     truncated before a position if a majority of the replicas may be new since then. A feed that is behind resets.
-//     For a change log, that position is the watermark: the timestamp of the newest collected key, plus the maximum
-//     clock skew. A feed beyond it would not have read that key's copies either (storage/changelog_watermark.go).
+//  2. Collected deletes and late records. A rebalance does not copy a key whose tombstone has been collected, so new
+//     replicas have no record of the delete. And a write that reached its replicas only after an outage has copies that
+//     are dated before the feeds that started meanwhile. Each store therefore counts the removed members and added
+//     replicas, and reports its log as truncated before a position if a majority of the replicas may be new since then.
+//     A feed that is behind resets. That position follows from the watermark, whose proof is in
+//     storage/changelog_watermark.go.
 //
 //  3. Reclaimed values. An expired value whose space was reclaimed keeps the identity of its last TTL renewal, in the
 //     log and in the feed. Otherwise a consumer could miss that renewal.
@@ -53,6 +55,25 @@
 //     them. A feed that stays open clears the flag once a majority of the primaries has each of those writes, or a
 //     later one that supersedes it, because they are then as safe as any acknowledged write.
 //
+// # The last event
+//
+// An event can be stale, because it comes from a shared buffer or cache, or from a node that was cut off. Two rules ensure
+// that it is not the last of its key:
+//
+//  1. Every source of an event logs the key again when it gets a later state. A fallback never gets one, so the replicas
+//     log each hint that is handed off, even if it changes nothing (storage.Tx.HandedOff).
+//
+//  2. A consumer gets an event only if its read began after every record of that key which the consumer has passed, or if
+//     it includes the consumer's last event of that key and was read no earlier. Otherwise the key is read again
+//     (Consumer.canUse).
+//
+// Suppose that a key's last event lacks a version. Then so did all its sources, which by the first rule have logged a record
+// after its read began. By the second rule, the consumer has not passed that record. Its event therefore follows, and is no
+// duplicate, because it has that version. If the source is removed first, rule 1 or rule 7 above applies.
+//
+// The replicas' records follow the reads of a near cache in the same way, so a feed without values repeats the event for a
+// replica that has caught up late (endsStaleReads).
+//
 // # Positions and cursors
 //
 // A position is the timestamp up to which one member's log has been read, by that member's clock, so clocks need not
@@ -62,6 +83,10 @@
 //	┌─────┬───────┬────────────┬───────────┬─────┬───────────┬───┬──────────────────────┬─────────────────┐
 //	│ v=1 │ flags │ cluster 4B │ bucket 4B │ log │ lowest 8B │ n │ n x (node 8B, delta) │ scan cursor ... │
 //	└─────┴───────┴────────────┴───────────┴─────┴───────────┴───┴──────────────────────┴─────────────────┘
+//
+// Records can share a timestamp, so a position between two of them includes a recordMark. It is encoded as an additional
+// entry for the same node, before the real one and with the mark in place of delta. All earlier releases keep only a node's
+// last entry, so they resume such a cursor too, and repeat the records with that timestamp.
 //
 // A cluster with more than maxExactMembers members issues compact cursors (v=2). They round each position down to one
 // of at most eight timestamps, and identify the members by their rank in the order of node IDs. The list of nodes is
@@ -93,7 +118,8 @@
 //
 //  1. Every expiry has a record. A replica that stores an object whose values all expire writes the record in the same
 //     batch, dated no earlier than the write. That includes the objects that a rebalance copies, however old they are,
-//     because a long TTL could otherwise outlive the replicas that had its records. Hints get no record.
+//     because a long TTL could otherwise outlive the replicas that had its records. The record of a copy that has already
+//     expired is backdated like that of a change, and a late record resets feeds in the same way. Hints get no record.
 //
 //  2. A key has one future record. A write that changes the expiry deletes the previous record unless that is already
 //     due, which bounds the log (law 7).
@@ -131,8 +157,9 @@
 // clock skew alone, so if all members are replaced repeatedly by nodes whose clocks are each a little further behind, a
 // consumer that is away meanwhile can miss writes.
 //
-// A record that raises its store's watermark because it is late reaches the other members only when the next layout change
-// begins. If every replica that logged it is down by then and never returns, a consumer that is behind can miss it.
+// The members inherit the watermark of a leaving member in the background. If none of them reaches it between its last late
+// record and its removal, and the same happens to the other replicas that have such a record, a consumer that is behind can
+// miss the change.
 //
 // A key that was deleted in time can get an expiry event if its delete has no removal record or did not see the key's
 // latest write, or if the tombstone was collected before the feed read a stale replica's record. A key can expire
@@ -140,6 +167,9 @@
 // users.
 //
 // # Tests
+//
+// TestSearch_Feeds in jepsen/lab is the exhaustive search of this protocol. It enumerates faults, layout changes and
+// histories of keys on whole nodes, and checks the claim for consumers, backups and near caches that start at every step.
 //
 // model_test.go checks the claim against a model, with resumed cursors and replaced nodes, and feed_test.go has the
 // ordinary cases. network_partition_test.go, clock_skew_test.go, linearizable_test.go and renewal_test.go test the

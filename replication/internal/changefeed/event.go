@@ -28,6 +28,10 @@ type event struct {
 
 	revision causal.Revision // identifies the value and its expiry; zero unless the feed includes TTL renewals
 
+	// These date the beginning of the read; see readFloor.
+	readSeq int64
+	logEnds []logEnd
+
 	// hasRecordTime means that no replica has a version of the key, so that at comes from logRecord.
 	hasRecordTime bool
 	// isReversal means that a proposal in a linearizable bucket has lost, so the value may be older than the last event's.
@@ -113,6 +117,10 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		return s.readExpiry(ctx, c)
 	}
 
+	e := &event{key: c.Key.Key, size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
+	e.logEnds = s.knownLogEnds(member, c.Key)
+	e.readSeq = s.readSeq.Add(1)
+
 	cluster := s.feed.opts.Cluster
 	read := cluster.Read
 	// A feed that includes TTL renewals reads the key from a majority of its replicas. A renewal does not change an
@@ -123,7 +131,6 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	o, err := read(ctx, c.Key, s.key.values)
 
 	// A quorum may not have the change yet, if the write is still in flight or only a hint has it.
-	e := &event{key: c.Key.Key, size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
 	if err != nil || !objectReflects(o, c) {
 		if o, err = s.findChange(ctx, member, c, o); err != nil {
 			return nil, fmt.Errorf("read changed key: %w", err)
@@ -239,16 +246,16 @@ type eventCache struct {
 
 const maxCacheGenerationBytes = 2 << 20
 
-// lookup returns the latest cached event of the changed key if it already includes the change c, or else nil. It never
-// falls back to an older event of that key, which may lack other changes.
-func (r *eventCache) lookup(c storage.Change) *event {
+// lookup returns the latest cached event of the changed key if it already includes the change c and canUse accepts
+// it, or else nil. It never falls back to an older event of that key, which may lack other changes.
+func (r *eventCache) lookup(c storage.Change, canUse eventFilter) *event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := r.current[c.Key.Key]
 	if e == nil {
 		e = r.previous[c.Key.Key]
 	}
-	if e == nil || !e.covers(c) {
+	if e == nil || !e.covers(c) || !canUse(e, c) {
 		return nil
 	}
 	return e

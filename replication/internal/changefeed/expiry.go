@@ -2,10 +2,8 @@ package changefeed
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
@@ -70,27 +68,4 @@ func (s *stream) mustAwaitExpiry(early time.Duration) bool {
 // key had expired. In a linearizable bucket that shows nothing, because an expired value leaves a tombstone too.
 func isDeletedBefore(o *causal.Object, expiry int64) bool {
 	return o != nil && o.Ballot() == 0 && o.FinalExpiry() == 0 && o.MaxStamp().Time().UnixMilli() < expiry
-}
-
-// A recordMark identifies a record in a member's expiry log. Keys that expire together can have records with the same
-// timestamp, which a position cannot separate. A cursor between them therefore includes the mark of the last one
-// delivered, or a consumer that resumes after every event would never get past the first.
-type recordMark string
-
-// markHeaderSize covers the member and the timestamp, which precede the key.
-const markHeaderSize = 16
-
-func markOf(member ring.NodeID, record storage.Change) recordMark {
-	header := binary.BigEndian.AppendUint64(nil, uint64(member))
-	header = binary.BigEndian.AppendUint64(header, uint64(record.At))
-	return recordMark(string(header) + record.Key.Key)
-}
-
-// covers reports whether a record is the marked one, or precedes it with the same timestamp in the same log.
-func (m recordMark) covers(member ring.NodeID, record storage.Change) bool {
-	if m == "" {
-		return false
-	}
-	other := markOf(member, record)
-	return strings.HasPrefix(string(m), string(other[:markHeaderSize])) && other <= m
 }

@@ -373,10 +373,10 @@ func TestEventCache_IgnoresSupersededEvent(t *testing.T) {
 	r.add(&event{key: "k", seen: causal.NewContext(1, first)})
 	r.add(&event{key: "large", size: maxCacheGenerationBytes + 1})
 	r.add(&event{key: "k", seen: causal.NewContext(2, second)})
-	if r.lookup(storage.Change{Key: storage.Key{Key: "k"}, Dots: []causal.Dot{second}}) == nil {
+	if r.lookup(storage.Change{Key: storage.Key{Key: "k"}, Dots: []causal.Dot{second}}, anyEvent) == nil {
 		t.Error("the latest event is not cached")
 	}
-	if r.lookup(storage.Change{Key: storage.Key{Key: "k"}, Dots: []causal.Dot{first}}) != nil {
+	if r.lookup(storage.Change{Key: storage.Key{Key: "k"}, Dots: []causal.Dot{first}}, anyEvent) != nil {
 		t.Error("the cache returned a superseded event")
 	}
 }
@@ -396,6 +396,40 @@ func TestFeed_ResetClearsDeduplication(t *testing.T) {
 		}
 		if len(events) != 3 || !events[0].Reset || !events[1].Current || events[2].Key != "k" {
 			t.Errorf("got events %+v; want a reset, a current and the key", events)
+		}
+	})
+}
+
+// A consumer gets past more records of renewals than one read of a log examines, although it receives none of them.
+func TestFeed_SkipsManyRenewals(t *testing.T) {
+	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
+		c := must.Get(feed.Watch("b", request.ChangeOptions{}))(t)
+		cursor := c.Cursor()
+		c.Close()
+
+		for i := range 1<<14 + 10 {
+			must.Get(a.Store.Write(t.Context(), storage.Key{Bucket: "b", Key: "renewed"}, storage.KindPut, func(tx *storage.Tx) error {
+				if tx.Object() == nil {
+					dot, stamp, err := tx.NextDot(causal.Context{})
+					tx.SetObject(tx.Object().Put(causal.Write{Dot: dot, Stamp: stamp, Value: []byte("renewed"), Policy: causal.LWW, Generation: a.ClusterState().Version}))
+					return err
+				}
+				tx.SetObject(tx.Object().Renew(time.Now().UnixMilli() + 1e6 + int64(i)))
+				return nil
+			}))(t)
+			if i == 0 {
+				c = must.Get(feed.Watch("b", request.ChangeOptions{Since: cursor}))(t)
+				collectKeys(t, c, 1)
+				cursor = c.Cursor()
+				c.Close()
+			}
+		}
+		a.put(t, "last")
+
+		c = must.Get(feed.Watch("b", request.ChangeOptions{Since: cursor}))(t)
+		defer c.Close()
+		if keys := collectKeys(t, c, 1); keys[0] != "last" {
+			t.Errorf("got the keys %q, want the one after the renewals", keys)
 		}
 	})
 }

@@ -118,6 +118,86 @@ func TestFeed_NoResetOnceWriteIsReplicated(t *testing.T) {
 	})
 }
 
+// A consumer that has a key's latest value moves to a node that can reach only a stale replica, and receives the older value
+// from its log. That replica is lost before it catches up, so no record corrects the consumer, and a reset must.
+func TestFeed_ResetsAfterStaleSourceIsLost(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		stale, serving, others := p[0], p[4], p[1:4]
+		var consumer nodetest.KeyFollower
+		consumer.Follow(t, p[1])
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("old"), request.WriteOptions{W: request.All}))(t)
+
+		c.IsolateAndMarkDown(stale, others...)
+		c.IsolateAndMarkDown(serving, others...)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("new"), request.WriteOptions{}))(t)
+		time.Sleep(5 * time.Minute)
+
+		var last request.Event
+		follow := func(feed request.Feed) {
+			for began := time.Now(); time.Since(began) < 30*time.Second; {
+				for _, e := range must.Get(feed.Next(t.Context(), time.Second))(t) {
+					if e.Key != "" {
+						last = e
+					}
+				}
+			}
+		}
+		wantLast := func(want string) {
+			t.Helper()
+			if got, _ := last.Value.Bytes(); string(got) != want {
+				t.Fatalf("the last event has the value %q, want %q", got, want)
+			}
+		}
+		options := request.ChangeOptions{Since: consumer.Cursor, Values: true, Renewals: true}
+		feed := must.Get(p[1].Watch(key.Bucket, options))(t)
+		follow(feed)
+		wantLast("new")
+		options.Since = feed.Cursor()
+		feed.Close()
+
+		feed = must.Get(serving.Watch(key.Bucket, options))(t)
+		defer feed.Close()
+		follow(feed)
+		wantLast("old")
+
+		// The hint for the stale replica is lost too, or its handoff would be logged.
+		c.IsolateAndMarkDown(stale, serving)
+		for _, n := range p[1:] {
+			must.Get(n.Store.Write(t.Context(), key, storage.KindNote, func(tx *storage.Tx) error {
+				tx.SetHint(nil)
+				return nil
+			}))(t)
+		}
+		c.HealAround(serving, others...)
+		follow(feed)
+		expelNode(t, c, stale, serving)
+		follow(feed)
+		wantLast("new")
+	})
+}
+
+// The other members learn of a late record before its member leaves, although they have inherited their watermarks earlier.
+func TestFeed_LateRecordOutlivesItsMember(t *testing.T) {
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		_, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		time.Sleep(time.Minute)
+		leaving, late := p[0], p[0].Store.Clock.Now()
+		leaving.Store.Changes.NoteLateRecord(late)
+
+		must.Get(p[1].Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
+			return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: leaving.Self, Going: ring.Leaves})
+		}))(t)
+		time.Sleep(10 * time.Minute)
+
+		for _, n := range p[1:] {
+			if got := n.Store.Changes.LastLateRecord(); got < late || n.Agent.ClusterState().IsMember(leaving.Self) {
+				t.Errorf("%s knows of late records up to %v, want %v and the member removed", n.Host, got, late)
+			}
+		}
+	})
+}
+
 // A node that is receiving or giving up a key's partition still reads the key from a majority. Its feeds would otherwise
 // take every write during a rebalance for unreplicated, and those of backups would stall.
 func TestFeed_ReadsMajorityDuringRebalance(t *testing.T) {

@@ -24,15 +24,17 @@ type stream struct {
 	ctx       context.Context
 	cancel    context.CancelFunc
 	cache     eventCache
+	readSeq   atomic.Int64 // the number of reads of keys that have begun
 
 	mu        sync.Mutex  // guards the fields below
 	state     *ring.State // the newest cluster state that was passed to observeState
 	tailers   map[ring.NodeID]*logTailer
-	newEvents chan struct{} // closed and replaced to wake the consumers when new events arrive
+	logEnds   map[ring.NodeID]causal.Stamp // each member logs no further record before this time, except for copies
+	newEvents chan struct{}                // closed and replaced to wake the consumers when new events arrive
 }
 
 func newStream(f *Feed, key streamKey) *stream {
-	s := &stream{feed: f, key: key, tailers: make(map[ring.NodeID]*logTailer), newEvents: make(chan struct{})}
+	s := &stream{feed: f, key: key, tailers: make(map[ring.NodeID]*logTailer), logEnds: make(map[ring.NodeID]causal.Stamp), newEvents: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(f.Context())
 	return s
 }
@@ -90,6 +92,7 @@ func (s *stream) removeTailer(t *logTailer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.tailers, t.node)
+	delete(s.logEnds, t.node)
 }
 
 // maxLag returns the largest delay with which this stream is reading the change log of any responsive member.
@@ -107,30 +110,70 @@ func (s *stream) maxLag(now time.Time) (lag time.Duration) {
 	return lag
 }
 
-// eventPage has the events for a range of one member's change log, and the log position at the end of that range.
-type eventPage struct {
-	to     logPosition
-	events []*event
-	times  []causal.Stamp // the timestamp of each event's log record
+// A logEnd is a time before which a member had logged all its records.
+type logEnd struct {
+	member ring.NodeID
+	at     causal.Stamp
 }
 
+func (s *stream) noteLogEnd(member ring.NodeID, at causal.Stamp) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.logEnds[member] = max(s.logEnds[member], at)
+}
+
+// knownLogEnds returns the ends of the logs of the nodes from which the key of a member's record may be read.
+func (s *stream) knownLogEnds(member ring.NodeID, key storage.Key) []logEnd {
+	state := s.feed.opts.Cluster.ClusterState()
+	primaries := state.Primaries(key.Position().Partition(state.Partitions))
+	ends := make([]logEnd, 0, len(primaries)+1)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range primaries {
+		ends = append(ends, logEnd{id, s.logEnds[id]})
+	}
+	return append(ends, logEnd{member, s.logEnds[member]})
+}
+
+// eventPage has the events for a range of one member's change log, and the log position at the end of that range.
+type eventPage struct {
+	to      logPosition
+	records []storage.Change
+	events  []*event // one for each record
+}
+
+// sliceFrom returns the part of the page that a reader at the given position has not read.
+func (p *eventPage) sliceFrom(from logPosition) eventPage {
+	i := from.firstUnread(p.records)
+	return eventPage{to: p.to, records: p.records[i:], events: p.events[i:]}
+}
+
+// An eventFilter reports whether an event that was read earlier may be used for a record.
+type eventFilter func(*event, storage.Change) bool
+
+func anyEvent(*event, storage.Change) bool { return true }
+
 // readPage fetches a page of a member's log and reads the changed keys.
-func (s *stream) readPage(ctx context.Context, member ring.NodeID, from logPosition, wait time.Duration) (*eventPage, logResponse, error) {
+func (s *stream) readPage(ctx context.Context, member ring.NodeID, from logPosition, wait time.Duration, canUse eventFilter) (*eventPage, logResponse, error) {
 	resp, err := s.feed.fetchLog(ctx, member, logRequest{Bucket: s.key.bucket, LogNumber: s.key.logNumber, At: from.at, Copies: from.copies, WaitMillis: wait.Milliseconds(), Renewals: s.key.renewals})
 	if err != nil || resp.Truncated {
 		return nil, resp, err
 	}
-	p := &eventPage{to: logPosition{at: resp.At, copies: resp.Copies}}
-	if p.events, err = s.resolveChanges(ctx, member, resp.changes); err != nil {
-		return nil, resp, err
+	s.noteLogEnd(member, resp.Copies)
+
+	p := &eventPage{to: logPosition{at: resp.At, copies: resp.Copies}, records: resp.changes[from.firstUnread(resp.changes):]}
+	return p, resp, s.resolvePage(ctx, member, from, p, canUse)
+}
+
+// resolvePage sets the events of a page that begins at from. It shortens the page if resolveChanges stops early.
+func (s *stream) resolvePage(ctx context.Context, member ring.NodeID, from logPosition, p *eventPage, canUse eventFilter) (err error) {
+	p.events, err = s.resolveChanges(ctx, member, p.records, canUse)
+	if count := len(p.events); count < len(p.records) {
+		p.to = from.advanceTo(p.records[count].At)
+		p.records = slices.Clone(p.records[:count]) // a buffer must not retain the others
 	}
-	for _, c := range resp.changes[:len(p.events)] {
-		p.times = append(p.times, c.At)
-	}
-	if rest := resp.changes[len(p.events):]; len(rest) > 0 {
-		p.to = from.advanceTo(rest[0].At)
-	}
-	return p, resp, nil
+	return err
 }
 
 // size returns the approximate memory use of the page in bytes.
@@ -165,7 +208,7 @@ type keyRead struct {
 
 // resolveChanges reads the changed keys and returns their events. It stops once the events reach targetPageBytes or a
 // read fails, so the result may cover only a prefix of changes. It returns the read's error if that prefix is empty.
-func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes []storage.Change) ([]*event, error) {
+func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes []storage.Change, canUse eventFilter) ([]*event, error) {
 	var inFlight sync.WaitGroup
 	var size atomic.Int64
 	slots := make(chan struct{}, readConcurrency)
@@ -181,10 +224,10 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 		}
 
 		// Another member's log may have had the same change.
-		events[i] = s.cache.lookup(c)
+		events[i] = s.cache.lookup(c, canUse)
 		if earlier, isRead := reads[c.Key.Key]; isRead && events[i] == nil {
 			<-earlier.done // that read may already include this change
-			events[i] = cmp.Or(s.cache.lookup(c), s.reuseIfCollected(events[earlier.index], c))
+			events[i] = cmp.Or(s.cache.lookup(c, canUse), s.reuseIfCollected(events[earlier.index], c))
 		}
 		if events[i] != nil {
 			size.Add(events[i].pageBytes())
@@ -247,8 +290,8 @@ const (
 // run tails one member's change log until the bucket has no more consumers on this stream, or that member leaves the
 // cluster.
 func (t *logTailer) run() {
-	logEnd := logPosition{at: ^causal.Stamp(0), copies: ^causal.Stamp(0)}
-	from := logEnd
+	latest := logPosition{at: ^causal.Stamp(0), copies: ^causal.Stamp(0)}
+	from := latest
 	backoff := minBackoff
 	pollWait := maxPollWait
 	if t.stream.key.expiries {
@@ -265,7 +308,7 @@ func (t *logTailer) run() {
 			}
 		}
 
-		p, resp, err := t.stream.readPage(t.stream.ctx, t.node, from, wait)
+		p, resp, err := t.stream.readPage(t.stream.ctx, t.node, from, wait, anyEvent)
 		delay := batchDelay
 		switch {
 		case err != nil:
@@ -273,7 +316,7 @@ func (t *logTailer) run() {
 			delay = backoff
 			backoff = min(2*backoff, maxBackoff)
 		case resp.Truncated: // restart at the end of the change log; consumers detect the gap when they read the log themselves
-			from, wait = logEnd, 0
+			from, wait = latest, 0
 			t.resetBuffer()
 		default:
 			t.addPage(p)

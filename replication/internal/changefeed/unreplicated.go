@@ -66,15 +66,26 @@ func (c *Consumer) confirmReplicated(ctx context.Context, state *ring.State) {
 
 // isReplicated reports whether a majority of a key's primaries have the versions in w, or later ones. A quorum read
 // would show only that one of them does.
+//
+// If the key's last event is still one that no majority has confirmed, it may also lack what those primaries have. Its own
+// source logs that when it catches up, but may be removed first, so such a primary does not count.
 func (c *Consumer) isReplicated(ctx context.Context, state *ring.State, w deliveredWrite) bool {
 	primaries := state.Primaries(w.key.Position().Partition(state.Partitions))
+	last := c.delivered.last(w.key.Key)
+	known, isConfirmed := w.seen, false
+	if last != nil {
+		known, isConfirmed = last.seen, !last.isUnreplicated
+	}
 	missing := len(primaries)/2 + 1
 	for _, id := range primaries {
 		if missing == 0 || !c.isUp(id) {
 			continue
 		}
 		o, err := c.feed.opts.Cluster.ReadAt(ctx, id, w.key, false)
-		if err == nil && o != nil && o.Context.Includes(w.seen) && !w.revision.Renews(o.LastRevision()) {
+		if err != nil || o == nil || !isConfirmed && !known.Includes(o.Context) {
+			continue
+		}
+		if o.Context.Includes(w.seen) && !w.revision.Renews(o.LastRevision()) {
 			missing--
 		}
 	}
