@@ -110,6 +110,8 @@ func (b *bucketBackup) plan() {
 		b.reason = "the last full backup is older than --keep"
 	case unreachable:
 		b.reason = "too few nodes are up for the bucket's r"
+	case b.view.lacksChangeLogs() && 2*len(b.view.downNodes()) < len(b.view.Nodes): // otherwise the view's own node may be impaired
+		b.reason = errLogsUnavailable.Error()
 	case b.history.Cursor == "":
 	case b.hasFieldExpiry() && !chain[0].HasFieldExpiry:
 		b.reason = "the earlier backups lack the expiry of fields"
@@ -189,6 +191,8 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 		case errors.Is(err, ErrLargerThanExpected):
 		case errors.Is(err, errFeedReset):
 			b.reason = cmp.Or(b.reason, "the change log no longer covers the time since the last backup")
+		case errors.Is(err, errLogsUnavailable):
+			b.reason = errLogsUnavailable.Error()
 		case errors.Is(err, request.ErrLevel) && b.renewals:
 			b.renewals = false
 			b.reason = fmt.Sprintf("the change log lacks TTL renewals below format level %d", formatlevel.LoggedRenewals)

@@ -23,8 +23,9 @@ const unresponsiveTimeout = 10 * time.Second
 const largeValueBytes = 128 << 10
 
 var (
-	errFeedReset = errors.New("the change feed was reset")
-	errFeedEnded = errors.New("the change feed ended early")
+	errFeedReset       = errors.New("the change feed was reset")
+	errLogsUnavailable = errors.New("too many nodes are down to read the change logs")
+	errFeedEnded       = errors.New("the change feed ended early")
 )
 
 func lineOf(event request.Event) records.Line {
@@ -153,7 +154,7 @@ func (c *feedCutoff) isReached(event request.Event) (bool, error) {
 	case time.Since(c.movedAt) < unresponsiveTimeout:
 		return false, nil
 	case unreadLogs > c.maxDown:
-		return false, fmt.Errorf("cannot read the change logs of %d nodes: %w", unreadLogs, request.ErrQuorum)
+		return false, fmt.Errorf("%w (%d): %w", errLogsUnavailable, unreadLogs, request.ErrQuorum)
 	}
 	return true, nil
 }

@@ -117,6 +117,11 @@ func (v clusterView) downNodes() (names []string) {
 	return names
 }
 
+// lacksChangeLogs reports whether so many nodes are down that the others' change logs may lack an acknowledged write. That
+// depends on the members rather than on each partition's replicas, because the records may belong to an earlier layout. A
+// full backup needs only a majority of each partition.
+func (v clusterView) lacksChangeLogs() bool { return len(v.downNodes()) > v.replicas()-v.majority() }
+
 // pendingHints counts all hints, and those whose target is up.
 func (v clusterView) pendingHints() (total, deliverable int64) {
 	for _, n := range v.Nodes {

@@ -36,6 +36,12 @@ func (b *bucketBackup) changes(ctx context.Context, o request.ChangeOptions) ite
 				return
 			}
 
+			// Nodes may have failed since the backup began.
+			if view, err := fetchView(ctx, b.cluster); o.UntilNow && err == nil && view.lacksChangeLogs() {
+				yield(request.Event{}, errLogsUnavailable)
+				return
+			}
+
 			// The cluster may be down, or the listing may be skipping millions of tombstones, so wait for it.
 			b.reportUnreadable(ctx)
 			err = f.read(ctx, b.keys, stallTimeout)

@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +20,8 @@ type deployment struct {
 	testCluster
 	t       *testing.T
 	memory  *henge.Memory
-	wall    steppedClock // of all pods
+	wall    steppedClock               // of all pods
+	current atomic.Pointer[henge.Node] // Node, for other goroutines
 	created int
 	dir     string
 	want    map[string]string
@@ -33,6 +37,7 @@ func startDeployment(t *testing.T) *deployment {
 	}
 	d.awaitJoined()
 	d.Node = d.members[0]
+	d.current.Store(d.Node)
 
 	time.Sleep(5 * time.Second) // until the format level has risen
 	must.Get(d.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
@@ -67,6 +72,7 @@ func (d *deployment) rollOut() {
 		old := d.members[0]
 		d.members = d.members[1:]
 		d.Node = d.members[0]
+		d.current.Store(d.Node)
 		if i < 2 {
 			d.openPod()
 		}
@@ -195,4 +201,111 @@ func TestRollout_BackupsMissNoDelete(t *testing.T) {
 			}
 		}
 	})
+}
+
+// rolloutFeed is a consumer that moves to another pod of a deployment when its own stops.
+type rolloutFeed struct {
+	options        henge.ChangeOptions
+	events, resets int
+}
+
+func (f *rolloutFeed) follow(ctx context.Context, pod *atomic.Pointer[henge.Node]) {
+	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		for e, err := range pod.Load().Bucket("b").Changes(ctx, f.options) {
+			if err != nil {
+				break
+			}
+			f.options.Since = e.Cursor
+			if e.Reset {
+				f.resets++
+			}
+			if e.Key != "" {
+				f.events++
+			}
+		}
+	}
+}
+
+// Clients renew values that are older than the maximum clock skew while all pods are replaced, so that renewals bring old
+// values to the joining replicas. That makes no backup a full one, resets no consumer, and repeats no event for one without
+// values, whether or not the cluster has ever collected a key.
+func TestRollout_RenewalsCostNothing(t *testing.T) {
+	must.SkipUnlessLong(t)
+	const rollouts = 10
+	for name, hasCollected := range map[string]bool{"young": false, "after a collection": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := startDeployment(t)
+				must.Get(d.SetBucket(t.Context(), "b", henge.BucketChange{Expiries: new(true)}))(t)
+				const keys = 100
+				for i := range keys {
+					d.set(fmt.Sprint("k", i), "v")
+				}
+				if hasCollected {
+					d.set("gone", "v")
+					d.remove("gone")
+					d.awaitCollected()
+				} else {
+					must.Get(d.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+						s.GraceMillis = (24 * time.Hour).Milliseconds()
+						return s, nil
+					}))(t)
+				}
+				time.Sleep(150 * time.Second)
+				d.backUp()
+
+				ctx, stop := context.WithCancel(t.Context())
+				var running sync.WaitGroup
+				feeds := []*rolloutFeed{
+					{options: henge.ChangeOptions{Progress: true, Values: true}},
+					{options: henge.ChangeOptions{Progress: true}},
+					{options: henge.ChangeOptions{Progress: true, Values: true, Renewals: true}},
+					{options: henge.ChangeOptions{Progress: true, Expiries: true}},
+				}
+				for _, f := range feeds {
+					running.Go(func() { f.follow(ctx, &d.current) })
+				}
+
+				for i := range rollouts {
+					d.set("busy", fmt.Sprint(i))
+					d.whileRenewing(keys, d.rollOut)
+					if d.backUp() {
+						t.Errorf("the backup after rollout %d was a full one", i+1)
+					}
+				}
+				stop()
+				running.Wait()
+
+				for _, f := range feeds {
+					t.Logf("values=%t renewals=%t expiries=%t: %d events, %d resets", f.options.Values, f.options.Renewals, f.options.Expiries, f.events, f.resets)
+
+					// Expiry logs do not use the watermark once keys are collected. These pods are replaced within seconds, between
+					// two cursors of an idle feed; see "Replaced nodes" in docs/rare-cases.md.
+					if f.resets > 0 && (!f.options.Expiries || !hasCollected) {
+						t.Errorf("the feed with %+v was reset %d times", f.options, f.resets)
+					}
+				}
+				// Only "busy" is written. A consumer that moves to another pod may receive it once more.
+				if most := 4 * rollouts; feeds[0].events > most || feeds[1].events > most || feeds[3].events > 0 {
+					t.Errorf("got %d events with values, %d without and %d expiries, want at most %d, %[4]d and 0", feeds[0].events, feeds[1].events, feeds[3].events, most)
+				}
+			})
+		})
+	}
+}
+
+// whileRenewing calls f, and meanwhile renews the first keys in turn.
+func (d *deployment) whileRenewing(keys int, f func()) {
+	ctx, stop := context.WithCancel(d.t.Context())
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	defer stop()
+
+	renewals.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			_, _ = d.current.Load().Bucket("b").Renew(ctx, fmt.Sprint("k", i%keys), 1000*time.Hour) // fails if its pod is stopping
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
+	f()
 }
