@@ -35,7 +35,7 @@ func (r *restoreRun) resolveCatchUp() error {
 	switch {
 	case r.from.IsZero():
 	case !slices.ContainsFunc(r.dir.Points, func(p RestorePoint) bool { return p.Ended.Equal(r.from) }):
-		return fmt.Errorf("--catch-up-from: %s is not in henge backup list; if --keep has deleted that restore point, restore into empty buckets", FormatTime(r.CatchUpFrom.at))
+		return fmt.Errorf("--catch-up-from: %s is not in henge backup list DIR; if --keep has deleted that restore point, restore into empty buckets", FormatTime(r.CatchUpFrom.at))
 	case !notAfter(r.from, r.at):
 		return errors.New("--catch-up-from is later than --at")
 	}

@@ -39,7 +39,7 @@ func ParseSelector(text string) (Selector, error) {
 	t, layout, ok := isotime.Parse(normalized)
 	switch {
 	case !ok || layout.IsDate():
-		return Selector{}, fmt.Errorf("invalid time %q: want a restore point from \"henge backup list\", or a time such as 2026-12-20T18:00:00Z", text)
+		return Selector{}, fmt.Errorf("invalid time %q: want a restore point from \"henge backup list DIR\", or a time such as 2026-12-20T18:00:00Z", text)
 	case layout.HasOffset():
 		return Selector{at: t}, nil
 	}
