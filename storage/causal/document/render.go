@@ -193,22 +193,6 @@ func (n *node) registerElements() [][]byte {
 	return elements
 }
 
-// jsonSet is a set of JSON values, compared as by equalJSON. It maps each to its last index in the original list.
-type jsonSet map[string]int
-
-func newJSONSet[V ~[]byte](values []V) jsonSet {
-	set := make(jsonSet, len(values))
-	for i, value := range values {
-		set[string(normalizeEscapes(compactJSON(value)))] = i
-	}
-	return set
-}
-
-func (s jsonSet) has(value []byte) bool {
-	_, found := s[string(normalizeEscapes(value))]
-	return found
-}
-
 // equalJSON compares two compact JSON values, ignoring differences in string escapes. Some encoders write é as \u00e9
 // and a slash as \/.
 func equalJSON(a, b []byte) bool {

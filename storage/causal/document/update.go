@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -328,12 +329,35 @@ func (n *node) addMembers(w *Writer, members []json.RawMessage) error {
 	}
 	added := newJSONSet(members)
 	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && e.ContentType == kindMember && added.has(e.json) })
-	for i, value := range members {
-		if value = compactJSON(value); added[string(normalizeEscapes(value))] == i {
-			w.addEntry(n, kindMember, value)
+
+	// A read shows a member beside an equal element of the register unless they are spelled alike. The member is needed
+	// all the same, so that the addition wins against a concurrent removal.
+	spellings := make(map[int][]byte)
+	if slices.ContainsFunc(members, hasSpellings) {
+		for _, element := range n.registerElements() {
+			if i := added.index(element); i >= 0 {
+				spellings[i] = element
+			}
 		}
 	}
+
+	for i, value := range members {
+		value = compactJSON(value)
+		if added.index(value) != i {
+			continue
+		}
+		if spelling := spellings[i]; spelling != nil && !equalJSON(spelling, value) {
+			value = spelling
+		}
+		w.addEntry(n, kindMember, value)
+	}
 	return nil
+}
+
+// hasSpellings reports whether a read can show a value twice. It ignores the escapes of a string, except that it tells the
+// line and paragraph separators of Unicode from their escapes.
+func hasSpellings(value json.RawMessage) bool {
+	return value[0] != '"' || strings.ContainsAny(unquote(value), "\u2028\u2029")
 }
 
 // removeMembers removes values from the set at n, and from an array that was written as a register.
