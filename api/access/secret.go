@@ -49,7 +49,7 @@ func extractToken(header []string) string {
 	}
 
 	scheme, credentials, _ := strings.Cut(header[0], " ")
-	credentials = strings.Trim(credentials, " ")
+	credentials = strings.TrimSpace(credentials) // a Redis password can end with a line break
 	switch {
 	case strings.EqualFold(scheme, "Bearer"):
 		return credentials
@@ -64,6 +64,7 @@ func extractToken(header []string) string {
 func passwordToken(credentials string) string {
 	decoded, err := base64.StdEncoding.DecodeString(credentials)
 	_, password, _ := strings.Cut(string(decoded), ":")
+	password = strings.TrimSpace(password) // a token's file ends with a line break
 	if err != nil || !strings.HasPrefix(password, secretPrefix) {
 		return ""
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
@@ -33,7 +34,7 @@ func (c *Client) addAuthHeader(add func(name, value string)) {
 	if c.token == nil {
 		return
 	}
-	if token := c.token(); token != "" {
+	if token := strings.TrimSpace(c.token()); token != "" {
 		add("Authorization", "Bearer "+token)
 	}
 }

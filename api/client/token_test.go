@@ -18,6 +18,22 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
+// The contents of a token's file work as they are.
+func TestToken_LineBreak(t *testing.T) {
+	inBubble(func(t *testing.T) {
+		h := openNode(t).Handler()
+		rights := []ring.Grant{{Bucket: "default", Can: []string{"write"}}}
+		file := must.Get(adminClient(t, h).CreateToken(t.Context(), "till", client.TokenChange{Rights: rights}))(t).Secret + "\r\n"
+
+		fixed, rotating := serveInMemory(t, h), serveInMemory(t, h)
+		fixed.Token = file
+		rotating.TokenNow = func() string { return file }
+		for _, o := range []client.Options{fixed, rotating} {
+			must.Get(openClient(t, o).Bucket("default").Put(t.Context(), "k", []byte("v"), request.WriteOptions{}))(t)
+		}
+	})(t)
+}
+
 func TestToken_Rights(t *testing.T) { inBubble(testTokenRights)(t) }
 
 func testTokenRights(t *testing.T) {

@@ -386,7 +386,8 @@ func TestAuth_RightsAndRevocation(t *testing.T) {
 	for _, step := range []string{
 		"PING|+PONG", "GET k|-NOAUTH", "AUTH sessions wrong|-WRONGPASS", "GET k|-NOAUTH",
 		"AUTH sessions " + writer + "|+OK", "SET k v|+OK", "SET k v GET|-NOPERM the token lacks the right read on the bucket sessions", "GET k|-NOPERM", "INCR k|-NOPERM", "KEYS *|-NOPERM the token lacks the right list",
-		"HELLO 2 AUTH sessions " + reader + "|[server", "GET k|v", "TTL k|:-1", "SET k w|-NOPERM the token lacks the right write on the bucket sessions", "EXPIRE k 1|-NOPERM", "DEL k|-NOPERM", "SELECT 1|+OK", "GET k|-NOPERM", "SELECT 0|+OK",
+		"AUTH sessions " + writer + "\n|+OK", "SET k v|+OK", "AUTH sessions " + writer + "\nx|-WRONGPASS",
+		"HELLO 2 AUTH sessions " + reader + "\r\n|[server", "GET k|v", "TTL k|:-1", "SET k w|-NOPERM the token lacks the right write on the bucket sessions", "EXPIRE k 1|-NOPERM", "DEL k|-NOPERM", "SELECT 1|+OK", "GET k|-NOPERM", "SELECT 0|+OK",
 	} {
 		command, want, _ := strings.Cut(step, "|")
 		if got := c.do(command); !strings.HasPrefix(got, want) {
