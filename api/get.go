@@ -118,6 +118,10 @@ func (c *call) writeConditionally(tag string, s request.Sibling, siblings int) i
 	case ifMatch, ifUnmodifiedSince:
 		return c.fail(problem.Field(unmet, fmt.Errorf("%w: %s", request.ErrPrecondition, describeUnmet(unmet, tag, modified))))
 	}
+
+	// A cache updates only the headers that a 304 has (RFC 9111, 4.3.4), so it needs all that can change under one tag.
+	c.setHeader(wire.Siblings, strconv.Itoa(siblings))
+	c.setVersionHeaders(s)
 	c.setCommonHeaders()
 	c.w.WriteHeader(http.StatusNotModified)
 	return http.StatusNotModified
@@ -151,11 +155,7 @@ const sandboxPolicy = "sandbox"
 func (c *call) writeSibling(status int, s request.Sibling) int {
 	c.setHeader("Content-Type", wire.TypeOr(s.ContentType))
 	c.setHeader("Content-Security-Policy", sandboxPolicy)
-	c.setHeader("Last-Modified", lastModified(s).Format(http.TimeFormat))
-	c.setHeader(wire.SiblingID, s.ID)
-	if !s.Expires.IsZero() {
-		c.setHeader(wire.ExpiresAt, request.FormatExpiresAt(s.Expires))
-	}
+	c.setVersionHeaders(s)
 
 	for name, text := range s.Meta {
 		c.w.Header().Set(wire.MetaPrefix+name, text)
@@ -171,6 +171,15 @@ func (c *call) writeSibling(status int, s request.Sibling) int {
 	c.setCommonHeaders()
 	c.w.WriteHeader(status)
 	return status
+}
+
+// setVersionHeaders sets the headers with a sibling's identity and times.
+func (c *call) setVersionHeaders(s request.Sibling) {
+	c.setHeader("Last-Modified", lastModified(s).Format(http.TimeFormat))
+	c.setHeader(wire.SiblingID, s.ID)
+	if !s.Expires.IsZero() {
+		c.setHeader(wire.ExpiresAt, request.FormatExpiresAt(s.Expires))
+	}
 }
 
 // writeSiblingByID serves ?sibling=ID. It omits the causal context and the ETag, because a write that used them would

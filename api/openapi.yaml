@@ -1787,11 +1787,15 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Set"}
     NotModified:
-      description: The value is unchanged according to `If-None-Match` or `If-Modified-Since`.
+      description: The value is unchanged according to `If-None-Match` or `If-Modified-Since`. Its expiry may have changed.
       headers:
         ETag: {$ref: "#/components/headers/ETag"}
         Henge-Context: {$ref: "#/components/headers/Context"}
         Henge-Answers: {$ref: "#/components/headers/Answers"}
+        Henge-Siblings: {$ref: "#/components/headers/Siblings"}
+        Henge-Sibling-Id: {$ref: "#/components/headers/SiblingId"}
+        Last-Modified: {$ref: "#/components/headers/LastModified"}
+        Henge-Expires-At: {$ref: "#/components/headers/ExpiresAt"}
     Written:
       description: |
         The write reached its quorum. The status is 201 if the request had `If-None-Match: *`, and 204
@@ -2146,7 +2150,7 @@ components:
         drop: {type: array, items: {type: string}, description: "Fields to remove, including their nested fields."}
         set: {type: object, description: "Fields to set, with their values."}
         remove: {type: object, additionalProperties: {type: array}, description: Elements to remove from sets.}
-        add: {type: object, additionalProperties: {type: array}, description: "Elements to add to sets, which are arrays without duplicates."}
+        add: {type: object, additionalProperties: {type: array}, description: "Elements to add to sets, which are arrays without duplicates. Equal JSON values are one element, although concurrent additions in different spellings can show twice."}
         inc: {type: object, additionalProperties: {type: integer}, description: Integers to add to counters.}
         ttl: {type: object, additionalProperties: {type: string}, description: "TTLs, such as `1h`, for fields that this update writes."}
     FieldExpiry:

@@ -2,12 +2,16 @@ package api_test
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -257,4 +261,49 @@ func TestLastModified_NeverInFuture(t *testing.T) {
 			t.Errorf("a minute later Last-Modified is %q, want %q", got, want)
 		}
 	})
+}
+
+// A cache that updates its stored headers from each 304 has those of a new read.
+func TestNotModified_UpdatesCachedHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := openNode(t)
+		h := node.Handler()
+		for policy, body := range map[string]string{"lww": "", "merge": "{}"} {
+			must.Get(node.CreateBucket(t.Context(), policy, henge.BucketChange{Policy: &policy}))(t)
+			url := "/v1/buckets/" + policy + "/keys/k"
+			requireStatus(t, doRequest(t, h, newRequest("PUT", url, `{"a":1}`)), 204)
+			cached := requireStatus(t, doRequest(t, h, newRequest("GET", url, "")), 200).Header
+
+			for _, ttl := range []string{"1m", "2h", "30s"} {
+				time.Sleep(2 * time.Second)
+				renewal := newRequest("PATCH", url, body, wire.TTL, ttl)
+				if body != "" {
+					renewal.Header.Set("Content-Type", wire.MergePatch)
+				}
+				requireStatus(t, doRequest(t, h, renewal), 204)
+				revalidate(t, h, url, cached, "If-None-Match", cached.Get("Etag"))
+			}
+		}
+
+		// The oldest of three siblings expires.
+		const latest = key + "?siblings=latest"
+		nothing := requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 404).Header.Get(wire.Context)
+		for _, ttl := range []string{"1s", "1h", "2h"} {
+			requireStatus(t, doRequest(t, h, newRequest("PUT", key, ttl, wire.Context, nothing, wire.TTL, ttl)), 204)
+		}
+		cached := requireStatus(t, doRequest(t, h, newRequest("GET", latest, "")), 200).Header
+		time.Sleep(2 * time.Second)
+		revalidate(t, h, latest, cached, "If-None-Match", wire.Quote(cached.Get(wire.SiblingID)))
+	})
+}
+
+// revalidate updates cached from the 304 of a conditional get, and compares it with the headers of a plain get.
+func revalidate(t *testing.T, h http.Handler, url string, cached http.Header, condition ...string) {
+	t.Helper()
+	maps.Copy(cached, requireStatus(t, doRequest(t, h, newRequest("GET", url, "", condition...)), 304).Header)
+	for name, want := range requireStatus(t, doRequest(t, h, newRequest("GET", url, "")), 200).Header {
+		if !slices.Equal(cached[name], want) {
+			t.Errorf("%s: the cache has %s: %q, want %q", url, name, cached[name], want)
+		}
+	}
 }
