@@ -55,7 +55,9 @@ func (f *feedReader) run(ctx context.Context) error {
 		f.hasLine = false
 		err := responses.read(ctx, f.newOp())
 		f.onConnected(false)
-		if cause := context.Cause(ctx); cause != nil {
+
+		// A consumer that has left its loop must get no further error, even if it has canceled ctx too.
+		if cause := context.Cause(ctx); cause != nil && !errors.Is(err, errStopped) {
 			return fmt.Errorf("changes of bucket %q: %w", f.b.name, cause)
 		}
 		// A node of an older release rejects the query parameters that it does not know.

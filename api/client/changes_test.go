@@ -207,3 +207,23 @@ func TestChanges_Errors(t *testing.T) {
 		}
 	}
 }
+
+// A consumer may cancel its context and leave its loop.
+func TestChanges_CancelAndBreak(t *testing.T) {
+	inBubble(func(t *testing.T) {
+		node := openNode(t)
+		must.Get(node.CreateBucket(t.Context(), "b", henge.BucketChange{Changes: new(true)}))(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		events := 0
+		dialInBubble(t, node.Handler()).Bucket("b").Changes(ctx, client.ChangeOptions{Since: "start"})(func(request.Event, error) bool {
+			events++
+			cancel()
+			return false
+		})
+		if events != 1 {
+			t.Errorf("the loop body ran %d times", events)
+		}
+	})(t)
+}
