@@ -17,7 +17,9 @@ import (
 // connections and tracks node health.
 type Client struct {
 	http            *http.Client
+	unlimitedHTTP   *http.Client // for the lanes other than laneCalls; the same as http if that is Options.HTTP
 	ownsHTTP        bool
+	maxRequests     int           // of each lane to one node; 0 if Options.HTTP is set
 	pool            *connPool     // nil if all requests use net/http
 	token           func() string // nil if no token is configured
 	timeout         time.Duration // time limit of one call, including retries; see callDeadline
@@ -61,7 +63,7 @@ func New(o Options) (*Client, error) {
 		return nil, fmt.Errorf("client options: %w", err)
 	}
 
-	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow, reload: o.Reload}
+	c := &Client{http: o.HTTP, unlimitedHTTP: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow, reload: o.Reload}
 	c.roots.Store(o.Roots)
 	if c.http == nil {
 		framed := 0 // limit on multiplexing (wire.Frame) connections per node; 0 disables them
@@ -69,7 +71,9 @@ func New(o Options) (*Client, error) {
 			framed = o.MaxConns / 2
 			c.pool = newConnPool(framed)
 		}
-		c.http = c.newHTTPClient(o.MaxConns - framed)
+		c.maxRequests = o.MaxConns - framed
+		c.http = c.newHTTPClient(c.maxRequests)
+		c.unlimitedHTTP = c.newHTTPClient(0)
 		c.ownsHTTP = true
 	}
 
@@ -116,10 +120,16 @@ func (c *Client) Close() error {
 		c.pool.close()
 	}
 	c.tasks.Wait()
+	c.closeIdleHTTP()
+	return nil
+}
+
+// closeIdleHTTP closes the idle connections of the default HTTP clients. net/http cannot close only those of some hosts.
+func (c *Client) closeIdleHTTP() {
 	if c.ownsHTTP {
 		c.http.CloseIdleConnections()
+		c.unlimitedHTTP.CloseIdleConnections()
 	}
-	return nil
 }
 
 // goTracked runs f in a goroutine that Close waits for. After Close it returns false without running f.

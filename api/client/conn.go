@@ -183,7 +183,7 @@ const maxFramedBody = 16 << 10
 // attempt must use net/http instead.
 func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, params attemptParams) *frameCall {
 	ep := endpointOf(n.base)
-	if c.pool == nil || ctx.Err() != nil {
+	if c.pool == nil || o.lane != laneCalls || ctx.Err() != nil {
 		return nil
 	}
 	isSmallKeyOp := o.key != "" && len(o.body.bytes) <= maxFramedBody

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net"
+	"net/http"
 )
 
 var ErrMalformedResponse = errMalformedResponse
@@ -25,3 +26,15 @@ func (c *Client) FrameConns() (n int) {
 
 // OwnHTTP makes the client treat a custom HTTP client like the one that it would have created.
 func (c *Client) OwnHTTP() { c.ownsHTTP = true }
+
+// DialInMemory moves the default HTTP clients and the framed connections to an in-memory network, with their limits.
+func (c *Client) DialInMemory(dial, dialFrames func(ctx context.Context, network, addr string) (net.Conn, error)) {
+	for _, h := range []*http.Client{c.http, c.unlimitedHTTP} {
+		if transport, ok := h.Transport.(*http.Transport); ok {
+			transport.DialContext = dial
+		}
+	}
+	if c.pool != nil {
+		c.pool.dialer, c.pool.checkIdle = dialFrames, func(net.Conn) bool { return true }
+	}
+}

@@ -78,9 +78,11 @@ func (cl *call) markUnresponsive() (wait time.Duration) {
 			continue
 		}
 		t.isStalled = true
-		if cl.op.stream != nil {
+		switch {
+		case t.progress.awaitsSlot.Load(): // the node has not received the request
+		case cl.op.stream != nil:
 			cl.c.startCheck(t.node) // the query may only be slow
-		} else {
+		default:
 			cl.c.markFailed(t.node, t.began)
 		}
 	}
@@ -136,12 +138,14 @@ func (h *nodeHealth) isServing(class callClass, now time.Duration) bool {
 // attemptProgress records how far an attempt has got. The retry loop reads it concurrently.
 type attemptProgress struct {
 	c             *Client
-	x             *frameCall   // nil if the attempt uses only net/http
-	dropped       bool         // the request was sent on a pooled connection that broke, and was then resent through net/http
-	sends         atomic.Int32 // how often the request header has been written
-	lastRead      atomic.Int64 // when part of a large request or of the response was last transferred; 0 if never
-	upload        atomic.Int32 // how far a large request body has got
-	io.ReadCloser              // response body
+	x             *frameCall    // nil if the attempt uses only net/http
+	dropped       bool          // the request was sent on a pooled connection that broke, and was then resent through net/http
+	sends         atomic.Int32  // how often the request header has been written
+	lastRead      atomic.Int64  // when part of a large request or of the response was last transferred; 0 if never
+	upload        atomic.Int32  // how far a large request body has got
+	awaitsSlot    atomic.Bool   // see Client.sendHTTP; it stays set if the wait fails
+	slots         chan struct{} // in which the attempt holds a slot, or nil; used only by its goroutine
+	io.ReadCloser               // response body
 }
 
 // trackBody wraps a response body so that reads update lastRead.

@@ -45,6 +45,7 @@ type nodeHealth struct {
 	pingDue      atomic.Int64 // the earliest time of the next ping
 	writeLatency atomic.Int64 // a moving average; 0 until the node has responded to a write
 	clock        clockReading
+	slots        requestSlots
 
 	needsCheck atomic.Bool  // it has failed, and has not responded since
 	isCutOff   atomic.Bool  // see rankCutOff
@@ -143,9 +144,7 @@ func (c *Client) markFailed(n *node, began time.Duration) {
 // discardIdleConns closes the idle connections that may have died together with one to the failed node, as all do when
 // the client's address changes. Otherwise each retry and hedge would take the next dead one.
 func (c *Client) discardIdleConns(failed *node, since time.Duration) {
-	if c.ownsHTTP {
-		c.http.CloseIdleConnections() // net/http cannot close only those of some hosts
-	}
+	c.closeIdleHTTP()
 	if c.pool == nil {
 		return
 	}

@@ -34,6 +34,7 @@ type operation struct {
 	query         string      // query string, without the timeout parameter
 	header        http.Header // copied for each attempt
 	body          requestBody
+	lane          lane
 	write         bool
 	atCoordinator bool // must go to the coordinator of its key, even if another replica is nearer
 	seedsOnly     bool // send only to Options.URLs
@@ -140,7 +141,7 @@ func appendParam(query, name, value string) string {
 // it.
 func (c *Client) attempt(ctx context.Context, o *operation, n *node, params attemptParams, progress *attemptProgress, x *frameCall) (*reply, error) {
 	if o.stream != nil {
-		return c.openStream(ctx, o, n)
+		return c.openStream(ctx, o, n, progress)
 	}
 	if o.isLarge() && params.sendsDeadline && params.deadline == 0 {
 		if r, err := c.fetchTime(ctx, o, n, params); r == nil || errors.Is(err, request.ErrAttemptExpired) {
@@ -178,7 +179,8 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params att
 		c.addExtendedHeaders(o, params.left, r.Header.Set)
 	}
 
-	response, err := c.roundTrip(o, r, progress, x)
+	defer progress.releaseSlot()
+	response, err := c.roundTrip(o, n, r, progress, x)
 	if err != nil {
 		err = unwrapURL(err)
 		if progress.sends.Load() > 0 {
@@ -210,7 +212,7 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params att
 // roundTrip returns the response to a request. If the request was already sent on a pooled connection (x is not nil),
 // it waits for the response there. Otherwise, or if that connection closes without a response, it sends the request
 // through net/http.
-func (c *Client) roundTrip(o *operation, r *http.Request, progress *attemptProgress, x *frameCall) (*http.Response, error) {
+func (c *Client) roundTrip(o *operation, n *node, r *http.Request, progress *attemptProgress, x *frameCall) (*http.Response, error) {
 	if x != nil {
 		response, err := x.roundTrip(r, progress)
 		if !errors.Is(err, errFrameDropped) {
@@ -219,7 +221,7 @@ func (c *Client) roundTrip(o *operation, r *http.Request, progress *attemptProgr
 		progress.dropped = x.sent
 		attemptParams{isRetry: x.sent}.addHeaders(o, r.Header.Set)
 	}
-	return c.http.Do(r)
+	return c.sendHTTP(o, n, r, progress)
 }
 
 // readBody reads a response body, with a single allocation if its size is known.

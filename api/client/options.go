@@ -22,11 +22,13 @@ type Options struct {
 	// path in a URL is used as a prefix.
 	URLs []string
 	// HTTP is the client used to send requests. The default pools up to MaxConns connections per node and uses no
-	// proxy. Only the default has its idle connections closed when one of them turns out to be dead.
+	// proxy. Only the default has its idle connections closed when one of them turns out to be dead. Another
+	// client must not limit its connections, because each open scan or change feed keeps one.
 	HTTP *http.Client
 	// MaxConns limits the connections per node; further requests wait for one. Half of them are reserved for Henge's
-	// multiplexing protocol ([wire.Frame]), which carries small requests. The default is
-	// DefaultMaxConns. It is ignored if Options.HTTP is set.
+	// multiplexing protocol ([wire.Frame]), which carries small requests. Open scans, queries and change feeds, and the
+	// renewals of locks, have further connections of their own. The default is DefaultMaxConns. It is ignored if
+	// Options.HTTP is set.
 	MaxConns int
 	// Roots holds the certificate authorities trusted for https URLs. "henge ca" prints the CA of a cluster that has a
 	// secret. The default is the system pool. It is ignored if HTTP is set.
@@ -42,7 +44,7 @@ type Options struct {
 	// URLs that responds.
 	Cluster string
 	// Token is a bearer token, as created by "henge token create". It is sent to every node that the client discovers.
-	// With http URLs it is sent in cleartext.
+	// With http URLs it is sent in cleartext. White space around it, such as the line break of its file, is ignored.
 	Token string
 	// TokenNow is called for the token of each attempt, which allows rotation. It must be safe for concurrent use. At
 	// most one of Token and TokenNow may be set.
@@ -92,7 +94,7 @@ func (o *Options) Validate() error {
 		}
 	}
 
-	if !isSimpleValue(o.Token) || strings.Contains(o.Token, " ") {
+	if token := strings.TrimSpace(o.Token); !isSimpleValue(token) || strings.Contains(token, " ") {
 		errs = append(errs, errors.New("client.Options: Token has spaces or control characters"))
 	}
 	if o.Token != "" && o.TokenNow != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/internal/shed"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -77,6 +78,9 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	var ctxDeadline time.Time
 	ctxDeadline, o.hasDeadline = ctx.Deadline()
 	o.end = c.callDeadline(o, ctxDeadline)
+	if shed.IsRenewal(ctx) {
+		o.lane = laneRenewals
+	}
 	cl := &call{c: c, op: o, deadline: o.end, nodePlan: &o.plan}
 	cl.offset = c.callCount.Add(1)
 	if o.hasDeadline && ctxDeadline.Before(o.end) {
@@ -456,6 +460,9 @@ func (cl *call) finalError(cause error) error {
 	}
 	e := &Error{Op: cl.op.name, Bucket: cl.op.bucket, Key: cl.op.key, Outcome: outcome, Cause: cause}
 	for _, t := range cl.attempts {
+		if t.progress != nil && t.progress.awaitsSlot.Load() {
+			t.err = cl.c.connLimitError()
+		}
 		e.Tries = append(e.Tries, Try{URL: t.node.base.String(), Elapsed: cl.c.now() - t.began, Err: t.err})
 	}
 	if cause != nil && errors.Is(cause, context.DeadlineExceeded) {

@@ -23,8 +23,8 @@ const (
 
 func newDialer() *net.Dialer { return &net.Dialer{Timeout: dialTimeout, KeepAlive: idleTimeout} }
 
-// newHTTPClient returns the default HTTP client. Its idle pool is as large as its connection limit, because net/http's
-// default of two idle connections per host would close most of them after every burst.
+// newHTTPClient returns a default HTTP client, which has no connection limit if maxConns is 0. Its idle pool is as large
+// as a lane, because net/http's default of two idle connections per host would close most of them after every burst.
 func (c *Client) newHTTPClient(maxConns int) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
@@ -35,7 +35,7 @@ func (c *Client) newHTTPClient(maxConns int) *http.Client {
 				return c.dialTLS(ctx, newDialer().DialContext, addr)
 			},
 			MaxConnsPerHost:       maxConns,
-			MaxIdleConnsPerHost:   maxConns,
+			MaxIdleConnsPerHost:   c.maxRequests,
 			IdleConnTimeout:       idleTimeout,
 			ExpectContinueTimeout: continueTimeout,
 			WriteBufferSize:       16 << 10,

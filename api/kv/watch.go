@@ -24,6 +24,8 @@ var errExpiryDue = errors.New("the value's expiry is due")
 //
 // The bucket needs the setting Changes, and j.Bucket must be an [ExtendedBucket] or a [Handle] of one. The watch also
 // receives, and discards, the values of all keys that begin with key.
+//
+// Each watch is a change feed, of which a node serves at most 1,000. To follow many keys, use one feed with a prefix.
 func (j JSON[T]) Watch(ctx context.Context, key string) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		var last *string // the ETag of the last entry

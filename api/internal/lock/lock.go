@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/hengedb/henge/internal/shed"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -171,6 +172,7 @@ func (l Lock) waitUntilPast(ctx context.Context, token int64) error {
 
 // Renew extends the claim with the given token, or returns request.ErrLockLost.
 func (l Lock) Renew(ctx context.Context, token int64) (Claim, error) {
+	ctx = shed.WithRenewal(ctx)
 	s, err := l.readIfOwned(ctx, token)
 	if err != nil {
 		return Claim{}, err
