@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,12 +22,22 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-// runInChromium runs the body of an async function on a page that has imported Bucket, and returns its result or error
+func findChromium(t *testing.T) string {
+	t.Helper()
+	must.SkipUnlessLong(t)
+	program, err := exec.LookPath(cmp.Or(os.Getenv("HENGE_CHROMIUM"), "chromium"))
+	if err != nil {
+		t.Skip(err)
+	}
+	return program
+}
+
+// runInChromium runs the body of an async function on a page that has imported the package, and returns its result or error
 // as text.
 func runInChromium(t *testing.T, program, code string) string {
 	t.Helper()
 	const page = `<!doctype html><script type="module">
-import { Bucket } from './index.js'
+import { Bucket, Client } from './index.js'
 async function run() { %s }
 fetch('/result', { method: 'POST', body: await run().catch(String) })
 </script>`
@@ -66,11 +77,7 @@ fetch('/result', { method: 'POST', body: await run().catch(String) })
 // A page on another origin, 100 ms away, makes 100 puts at once through the browser's six connections. Its repeated
 // reads all reach the node, but share a preflight.
 func TestBrowser_Burst(t *testing.T) {
-	must.SkipUnlessLong(t)
-	program, err := exec.LookPath(cmp.Or(os.Getenv("HENGE_CHROMIUM"), "chromium"))
-	if err != nil {
-		t.Skip(err)
-	}
+	program := findChromium(t)
 	_, proxies := startCluster(t, cluster.Options{Nodes: 1, Args: []string{"--web-host=127.0.0.1"}})
 
 	var puts, status408, reads, readPreflights atomic.Int64
@@ -110,5 +117,21 @@ return Math.round(elapsed) + 'ms'`, proxies[0].url, model.LWWBucket))
 	}
 	if reads.Load() < 10 || readPreflights.Load() > 1 {
 		t.Errorf("10 gets caused %d full reads and %d preflights", reads.Load(), readPreflights.Load())
+	}
+}
+
+// Five open streams leave one of a browser's connections for all other calls. With more, the error names that limit.
+func TestBrowser_OpenStreams(t *testing.T) {
+	program := findChromium(t)
+	url := startEmptyCluster(t, cluster.Options{Nodes: 1, Args: []string{"--web-host=127.0.0.1"}}).Nodes()[0].URL
+
+	// The page runs the scenario of Node.js, without the lines that only that needs.
+	scenario, _, _ := strings.Cut(readFile(t, "testdata", "streams_test.mjs"), "// Only for Node.js")
+	scenario = strings.Replace(scenario, "import { Bucket, Client } from 'henge-client'", "", 1)
+	result := runInChromium(t, program, scenario+fmt.Sprintf(`
+const bucket = await runBesideStreams(%q, { feeds: 4, scans: 1 })
+for (let i = 0; i < 3; i++) await bucket.changes('start').next()`, url))
+	if !strings.Contains(result, "are open, and over HTTP/1.1 a browser has 6 connections") {
+		t.Errorf("the page returned: %s", result)
 	}
 }

@@ -9,6 +9,7 @@ const MAX_IDLE_TIME = 10_000
  * them to each retry.
  */
 export class Connections {
+  reading = 0 // responses whose body has not ended
   #open = 0
   #busy = 0
   #allBusyAt = -Infinity

@@ -17,6 +17,8 @@ export const LOOKUP_TIMEOUT = 5000
 // The codes of Node.js for failures that precede the request. Browsers do not reveal the cause of a failure.
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/
 const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY/
+const MAX_BROWSER_CONNECTIONS = 6
+const NO_FILES = 'the process has reached its limit of open files, and each open feed or listing needs one; raise it with ulimit -n'
 
 export const BLOCKED_LOOP = 'timed out while the event loop was blocked or the process was paused; move long computations to a worker'
 
@@ -179,6 +181,8 @@ export class Exchange {
     try {
       return await pending
     } catch (/** @type {any} */ error) {
+      // The fetch of Next.js throws such an error to make a page dynamic, and must get it back unchanged.
+      if (typeof error?.digest === 'string') throw error
       throw this.#translate(error.cause ?? error)
     } finally {
       clearTimeout(timer)
@@ -188,6 +192,14 @@ export class Exchange {
 
   /** @param {{code: string, message: string}} cause */
   #translate(cause) {
+    const { reading } = this.#node.connections
+    if (this.hasTimedOut && IS_BROWSER && !this.headers && reading >= MAX_BROWSER_CONNECTIONS) {
+      const detail = `timed out, probably because ${reading} feeds or listings are open, and over HTTP/1.1 a browser has ` +
+        `${MAX_BROWSER_CONNECTIONS} connections per host; use one feed with a prefix, or an HTTP/2 proxy`
+      return new HengeError({ code: 'timeout', detail, outcome: 'unknown', retryable: true })
+    }
+    if (cause.code === 'EMFILE') return new HengeError({ code: 'unreachable', detail: NO_FILES, retryable: true }, cause)
+
     if (this.hasTimedOut) return this.#node.error('timeout', this.#wasBlocked ? BLOCKED_LOOP : 'no response in time')
     if (BAD_CERTIFICATE.test(cause.code)) {
       const detail = `${cause.message}; check the host name, and that NODE_EXTRA_CA_CERTS has the output of "henge ca"`
@@ -227,6 +239,7 @@ export class Exchange {
     if (!response.body) return
     const reader = response.body.getReader()
     const unsubscribe = onAbort(this.#signals, () => this.#controller.abort()) // even if the consumer never asks for more
+    this.#node.connections.reading++
     let part
     try {
       for (;;) {
@@ -236,6 +249,7 @@ export class Exchange {
       }
     } finally {
       unsubscribe()
+      this.#node.connections.reading--
       if (!part?.done) this.#controller.abort()
     }
   }

@@ -1,5 +1,6 @@
 """One HTTP request and its response. Times are in seconds."""
 
+import errno
 import json
 import ssl
 from collections import deque
@@ -16,6 +17,9 @@ from ._wire import Record
 
 # Allows for 64 MiB of siblings in base64, plus their metadata.
 MAX_RECORD_BYTES = 96 << 20
+NO_FILES = (
+    "the process has reached its limit of open files, and each open feed or listing needs one; raise it with ulimit -n"
+)
 
 
 def parse_record(node: Node, text: bytes) -> Record:
@@ -169,6 +173,9 @@ class Exchange:
         if isinstance(error, ssl.SSLCertVerificationError):
             detail = f'{error}; check the host name, and that the ca file has the output of "henge ca"'
             return self._node.error("bad_certificate", detail, outcome=outcome)
+
+        if isinstance(error, OSError) and error.errno == errno.EMFILE:
+            return HengeError({"code": "unreachable", "detail": NO_FILES, "outcome": outcome, "retryable": True})
 
         self.has_timed_out = isinstance(error, TimeoutError)
         if self.has_timed_out:

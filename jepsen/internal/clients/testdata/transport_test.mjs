@@ -137,3 +137,17 @@ test('metadata above the header limit of Node.js', async () => {
   assert.equal(await carts.update('described', n => n + 1), 2)
   assert.deepEqual((await carts.read('described')).siblings[0].meta, meta)
 })
+
+test('an error by which Next.js makes a page dynamic is passed on, and a refused connection is retried', async () => {
+  const dynamic = Object.assign(new Error('Dynamic server usage'), { digest: 'DYNAMIC_SERVER_USAGE' })
+  const operations = [b => b.get('k'), b => b.put('k', 1), b => b.batch([{ get: 'k' }]), b => b.scan().next(), b => b.update('k', () => 1)]
+  for (const operation of operations) {
+    let calls = 0
+    const fetch = async () => {
+      if (++calls === 1) throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })
+      throw dynamic
+    }
+    await assert.rejects(operation(new Bucket(url, 'carts', { fetch })), error => error === dynamic)
+    assert.equal(calls, 2)
+  }
+})
