@@ -49,6 +49,8 @@ type deployment struct {
 	operator *host
 	binary   string  // what new hosts install
 	nodes    []*host // those that are running
+
+	hasProxyCache bool // nginx has the cache of tools.md
 }
 
 // newDeployment sets up the operator's host, and generates the secret there.
@@ -124,6 +126,10 @@ func (d *deployment) configureProxy() {
 	}
 
 	config := upstreamServers.ReplaceAllString(manual(d.t, "nginx"), servers.String())
+	if d.hasProxyCache {
+		config = manual(d.t, "cache zone") + "\n" + strings.Replace(config, "location / {", manual(d.t, "cache locations")+"\nlocation / {", 1)
+	}
+
 	const frame = `daemon off; user root; pid /var/nginx.pid; error_log stderr notice; events {}
 http {
 log_format brief '$request_method $status $upstream_addr';

@@ -42,6 +42,9 @@ var snippets = map[string]struct{ page, pattern string }{
 	"set up tools":    {"tools", `bucket create ci-files`},
 	"tofu backend":    {"tools", `backend "http"`},
 	"upload":          {"tools", `^curl .* -T report\.csv`},
+	"nix copy":        {"tools", `nix copy`},
+	"cache zone":      {"tools", `^proxy_cache_path`},
+	"cache locations": {"tools", `location @cached`},
 	"read at offset":  {"tools", `^rclone cat --offset 1000 --count 100 `},
 }
 
@@ -97,5 +100,14 @@ func manual(t *testing.T, name string) string {
 func TestManual_HasAllCommands(t *testing.T) {
 	for name := range snippets {
 		t.Run(name, func(t *testing.T) { t.Log(manual(t, name)) })
+	}
+}
+
+// Nix never uploads a path again, so its bucket must not expire the paths that later ones refer to.
+func TestManual_NixBucketHasNoTTL(t *testing.T) {
+	bucket := regexp.MustCompile(`/buckets/([^/]+)/`).FindStringSubmatch(manual(t, "nix copy"))[1]
+	create := regexp.MustCompile(`bucket create ` + bucket + ` .*`).FindString(manual(t, "set up tools"))
+	if create == "" || strings.Contains(create, "--ttl") {
+		t.Errorf("the bucket %s is created by %q", bucket, create)
 	}
 }

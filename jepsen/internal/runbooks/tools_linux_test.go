@@ -73,6 +73,49 @@ func TestTools_SurviveNodeFaults(t *testing.T) {
 	if got := must.Get(u.try(`henge get report.csv --bucket ci-files --r all`))(t); got != u.report {
 		t.Errorf("a read from all replicas returned %.40q, want %.40q", got, u.report)
 	}
+
+	d.hasProxyCache = true
+	d.reloadProxy()
+	u.checkCache()
+}
+
+// checkCache checks that nginx serves a value from its cache, but only the current one, and only to those who may read it.
+func (u *toolUser) checkCache() {
+	t := u.t
+	u.checkReads()
+	u.newRequests()
+	u.checkReads()
+	if requests := u.newRequests(); !strings.Contains(requests, "GET 200 -") {
+		t.Errorf("no get was served from the cache:\n%s", requests)
+	}
+	u.writeThroughEachNode()
+	u.checkReads()
+
+	// A renewal changes only a header.
+	const key = "/v1/buckets/ci-files/keys/report.csv"
+	request := func(token, path, options string) string {
+		return must.Get(u.try(fmt.Sprintf("curl -o /dev/null -D - -u ci:%s %s https://%s%s", token, options, u.address(), path)))(t)
+	}
+	request("$CI_TOKEN", key, "-X PATCH -H 'Henge-TTL: 1h'")
+	if header := request("$CI_TOKEN", key, ""); !strings.Contains(header, "Henge-Expires-At") {
+		t.Errorf("a get after a renewal has no expiry:\n%s", header)
+	}
+
+	expect := func(token, path, options, status string) {
+		if header := request(token, path, options); !strings.HasPrefix(header, "HTTP/1.1 "+status) {
+			t.Errorf("curl %s %s with the token %q: want status %s, got:\n%s", options, path, token, status, header)
+		}
+	}
+	for _, path := range []string{key, "/v1/buckets/ci-files", "/v1/cluster"} {
+		expect("$CI_TOKEN", path, "", "200")
+		expect("", path, "", "401")
+	}
+
+	expect("$CI_TOKEN", key, "-X DELETE", "204")
+	expect("$CI_TOKEN", key, "", "404")
+
+	u.run("henge token revoke ci")
+	u.await(fmt.Sprintf("curl -u ci:$CI_TOKEN https://%s/v1/buckets/ci-files/keys/prod.tfstate | grep unauthenticated", u.address()))
 }
 
 // killNode kills a node's process, and returns once the operator's host has received the resets of its connections.
