@@ -139,6 +139,13 @@ access_log /var/log/nginx/access.log brief;
 	d.operator.writeFile("/etc/nginx/nginx.conf", fmt.Sprintf(frame, config))
 }
 
+// createToken writes the application's token and the CA certificate to the operator's host. The application creates its
+// buckets itself, so it omits the manual's commands for those, and adds the right that this needs.
+func (d *deployment) createToken() {
+	_, commands, _ := strings.Cut(manual(d.t, "create token"), "\n(umask")
+	d.operator.run(manual(d.t, "connect") + "\n(umask" + strings.Replace(commands, "--can ", "--can own,", 1))
+}
+
 // startProxy starts nginx on the operator's host, and directs the operator's commands through it.
 func (d *deployment) startProxy() {
 	op := d.operator

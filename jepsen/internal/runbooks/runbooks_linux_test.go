@@ -33,7 +33,7 @@ func TestRunbooks_ClusterLifecycle(t *testing.T) {
 
 	began := time.Now()
 	d.bootstrap()
-	d.operator.run(manual(t, "connect") + "\n" + manual(t, "create token"))
+	d.createToken()
 	d.startProxy()
 	d.startMinIO()
 	d.operator.run(manual(t, "back up"))

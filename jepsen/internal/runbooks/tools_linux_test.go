@@ -37,7 +37,7 @@ func TestTools_SurviveNodeFaults(t *testing.T) {
 	must.SkipUnlessLong(t)
 	d := newDeployment(newSite(t, "nginx", "openssl", "tofu", "rclone"), build(t, repositoryRoot))
 	d.bootstrap()
-	d.operator.run(manual(t, "connect") + "\n" + manual(t, "create token"))
+	d.createToken()
 	d.startProxy()
 	u := d.newToolUser()
 	u.writeThroughEachNode()
