@@ -135,3 +135,31 @@ for (let i = 0; i < 3; i++) await bucket.changes('start').next()`, url))
 		t.Errorf("the page returned: %s", result)
 	}
 }
+
+// The package loads in the edge runtime of Next.js, and bypasses the cache of its fetch.
+func TestBrowser_EdgeRuntime(t *testing.T) {
+	must.SkipUnlessLong(t)
+	output(t, scriptCommand(t, "js", readFile(t, "testdata", "edge_test.mjs")))
+}
+
+// A lock is kept during a burst of calls that would otherwise queue ahead of its renewals, for the browser's connections.
+func TestBrowser_RenewalPassesBurst(t *testing.T) {
+	program := findChromium(t)
+	_, proxies := startCluster(t, cluster.Options{Nodes: 1, Args: []string{"--web-host=127.0.0.1"}})
+	intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
+		time.Sleep(50 * time.Millisecond)
+		return node.RoundTrip(r)
+	})
+
+	// Each bucket has its own send window.
+	result := runInChromium(t, program, fmt.Sprintf(`
+const client = new Client(%q)
+const buckets = []
+for (const name of 'abcd') buckets.push(await new Bucket(client, name).create({ policy: 'siblings' }))
+const burst = () => Promise.all(Array.from({ length: 800 }, (_, i) => buckets[i %% 4].get(i)))
+await buckets[0].lock('lock', burst, { ttl: '3s' })
+return 'kept'`, proxies[0].url))
+	if result != "kept" {
+		t.Errorf("the page returned: %s", result)
+	}
+}

@@ -217,7 +217,9 @@ export class Bucket {
    */
   async lock(name, work, options) {
     options = pickOptions('lock', options, ['signal', 'ttl', 'wait', 'holder'])
-    return new Contender(this.#client, this.name, name, options).hold(work)
+    const contender = new Contender(this.#client, this.name, name, options)
+    this.#client.contenders++
+    return contender.hold(work).finally(() => this.#client.contenders--)
   }
 
   /**

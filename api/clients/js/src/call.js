@@ -46,6 +46,7 @@ const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
  * @typedef {object} CallOptions
  * @property {number} [lifetime]
  * @property {boolean} [isStream]
+ * @property {boolean} [isRenewal] Of a lock.
  * @property {AbortSignal} [signal] Ends the call with the signal's reason, unless a write may have been stored.
  * @property {WriteHistory} [history] Links the call to earlier ones with the same idempotency key.
  * @property {number} [retryAge] The time since an earlier call that this client does not know.
@@ -63,6 +64,7 @@ export class Call {
   #name
   #lifetime
   #isStream
+  #isRenewal
   #timeout
   #wait
   #grace
@@ -99,13 +101,14 @@ export class Call {
    * @param {CallOptions} [options]
    */
   constructor(client, name, options = {}) {
-    const { lifetime = 0, isStream = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
+    const { lifetime = 0, isStream = false, isRenewal = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
     checkSignal(signal)
 
     this.#client = client
     this.#name = name
     this.#lifetime = lifetime
     this.#isStream = isStream
+    this.#isRenewal = isRenewal
     this.#node = client.nodes[0]
     this.#timeout = (timeout ?? client.timeout) + wait
     this.#wait = wait
@@ -348,15 +351,18 @@ export class Call {
     headers = { ...headers, ...this.#writeHeaders(allowance) }
 
     // With the mode no-store, Chromium would repeat the preflight for every request. The header bypasses only the
-    // cache of responses.
-    const cache = IS_BROWSER && this.#permit ? undefined : 'no-store'
+    // cache of responses, and not that of Next.js, whose edge runtime is otherwise like a browser.
+    const cache = IS_BROWSER && this.#permit && !('EdgeRuntime' in globalThis) ? undefined : 'no-store'
     if (!cache) headers['Cache-Control'] = 'no-cache, no-store'
+
+    // A browser queues requests for its connections by priority, and Chromium has none above the default.
+    const priority = IS_BROWSER && this.#client.contenders > 0 && !this.#isRenewal ? 'low' : undefined
 
     // A small request with a permit is a read or has a deadline, so it does no harm if it is sent late.
     const exchange = this.#startExchange(allowance + this.#wait)
     const isHarmless = this.#permit !== undefined && this.#permit.size <= SLOT_BYTES
     exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
-    const response = await exchange.send(path, { method, headers, body, cache })
+    const response = await exchange.send(path, { method, headers, body, cache, priority })
     this.#node.recordUpload(bytes, performance.now() - sentAt)
     return response
   }

@@ -97,6 +97,7 @@ export class Node {
 /** The nodes of one cluster, which buckets can share. Its members other than close are internal to the package. */
 export class Client {
   histories = new WriteHistories()
+  contenders = 0 // the calls that hold a lock or wait for one
   /** @type {Map<string, UpdateQueue>} */
   updates = new Map()
   #closer = new AbortController()

@@ -3,6 +3,7 @@
 import { Call } from './call.js'
 import { HengeError } from './errors.js'
 import { warn } from './options.js'
+import { IS_BROWSER } from './send_queue.js'
 import { sleepUntil } from './signals.js'
 import * as wire from './wire.js'
 
@@ -19,8 +20,9 @@ const MAX_POLL_DELAY = 500
 // A contender that gives up waits this long for a request that may leave a claim.
 const WITHDRAWAL_TIMEOUT = 2000
 
-// A static import would keep the package from loading in a browser. Node.js has getBuiltinModule since 20.16.
-const asyncHooks = Reflect.get(globalThis, 'process')?.getBuiltinModule?.('node:async_hooks')
+// A static import would keep the package from loading in a browser. Node.js has getBuiltinModule since 20.16, and the
+// edge runtime of Next.js has one that throws.
+const asyncHooks = IS_BROWSER ? undefined : Reflect.get(globalThis, 'process').getBuiltinModule?.('node:async_hooks')
 /** Holds the contenders whose work has started the running code. */
 const enclosingLocks = asyncHooks && new asyncHooks.AsyncLocalStorage()
 
@@ -188,7 +190,8 @@ export class Contender {
 
       const started = readClocks()
       try {
-        await this.#claim(new Call(this.#client, this.#name, { timeout: this.#timeLeft() }), 'PUT', { token: this.#token })
+        const call = new Call(this.#client, this.#name, { timeout: this.#timeLeft(), isRenewal: true })
+        await this.#claim(call, 'PUT', { token: this.#token })
         if (this.#isHeld()) this.#started = started // a lease that has expired stays lost
       } catch (/** @type {any} */ error) {
         if (error.code === 'lost') this.#end('another holder has taken it, or its key was deleted')
