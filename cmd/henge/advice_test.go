@@ -121,7 +121,27 @@ var errorAdvice = map[string]adviceCase{
 	},
 	"restore into another kind of bucket": {
 		setup:   []string{"bucket create carts --linearizable", "put k v -b carts", "backup DIR", "bucket create copy"},
-		command: "restore DIR --bucket carts --as copy", advice: `henge bucket drop \S+`,
+		command: "restore DIR --bucket carts --as copy", advice: `henge settings set auto_buckets=off(?s:.*)auto_buckets=on`,
+	},
+	"restore under another name": {
+		setup:   []string{"bucket create carts --linearizable", "put k v -b carts", "backup DIR", "bucket create copy"},
+		command: "restore DIR --bucket carts --as copy", advice: `henge restore .*-restored`, isHint: true,
+	},
+	"restore a dropped bucket": {
+		setup:   []string{"put k v -b carts", "put k v", "backup DIR", "bucket drop carts --yes", "backup DIR"},
+		command: "restore DIR", advice: `henge restore .*`, isHint: true,
+	},
+	"started change": {
+		members: 4, setup: []string{"layout stage remove n4"},
+		command: "layout apply --yes", advice: `henge layout wait`, isHint: true,
+	},
+	"paused change": {
+		members: 5, setup: []string{"layout stage remove n2", "stop n4", "layout apply --yes"},
+		command: "layout pause", advice: `henge layout resume`, isHint: true,
+	},
+	"pause without a change": {
+		members: 4, setup: []string{"layout stage remove n4"},
+		command: "layout pause", advice: `henge layout apply`, isHint: true,
 	},
 	"staged step": {
 		members: 4, command: "layout stage remove n4", advice: `henge layout plan, then henge layout apply`, isHint: true,
@@ -169,7 +189,7 @@ func TestAdvice_Errors(t *testing.T) {
 }
 
 // adviceSeparator matches what stands between two suggested commands.
-var adviceSeparator = regexp.MustCompile(` && henge |, then henge |\n(?s:.*)henge `)
+var adviceSeparator = regexp.MustCompile(` && henge |, then henge |\n(?s:.*?)henge `)
 
 func (c adviceCase) run(t *testing.T) {
 	t.Parallel()
