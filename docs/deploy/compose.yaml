@@ -7,13 +7,13 @@ x-node: &node
   image: henge:VERSION
   restart: unless-stopped
   read_only: true
-  tmpfs: ["/tmp:mode=1777"] # for henge export --format csv
   cap_drop: [ALL]
   environment:
     HENGE_EXPECT: "3"
     HENGE_JOIN: h1:7422,h2:7422,h3:7422
     HENGE_SECRET_FILE: /etc/henge/secret
     HENGE_CREATE_SECRET: "true" # the first node to start creates it in the shared volume
+    TMPDIR: /data # for henge export --format csv
   healthcheck:
     test: [CMD, henge, status, --check]
     interval: 5s

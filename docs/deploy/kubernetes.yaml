@@ -73,6 +73,7 @@ spec:
             - --tls-name=henge,henge.$(NAMESPACE),henge.$(NAMESPACE).svc,henge.$(NAMESPACE).svc.cluster.local
           env:
             - {name: HENGE_SECRET_FILE, value: /secret/secret} # not a flag, so that kubectl exec uses it too
+            - {name: TMPDIR, value: /data} # for henge export --format csv; an emptyDir would block kubectl drain
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
@@ -100,9 +101,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
-            - {name: tmp, mountPath: /tmp} # for henge export --format csv
       volumes:
-        - {name: tmp, emptyDir: {}}
         - name: secret
           secret: {secretName: henge, defaultMode: 0440}
   volumeClaimTemplates:
