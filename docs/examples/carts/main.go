@@ -14,7 +14,7 @@
 //	henge status --url https://127.0.0.1:7510 --secret-file secret
 //
 // A fourth copy with the same -join is added automatically. SIGTERM stops a copy for a restart, and SIGUSR1 removes it
-// from the cluster first.
+// from the cluster first. To run it on Kubernetes, see docs/embedded-service.md.
 package main
 
 import (
@@ -22,6 +22,7 @@ import (
 	"errors"
 	"flag"
 	"log/slog"
+	"net"
 	"os"
 	"os/signal"
 	"strings"
@@ -41,13 +42,15 @@ func run() error {
 	c := config{node: henge.Options{AutoManage: true, RequireSecret: true, Logger: slog.Default()}}
 	flag.StringVar(&c.dataDir, "data", "", "data directory")
 	flag.StringVar(&c.backupDir, "backup", "", "directory for hourly backups of the whole cluster; set it on one copy")
-	flag.StringVar(&c.listen, "listen", "127.0.0.1:8080", "address of the service, with /metrics and /readyz")
+	listen := flag.String("listen", "127.0.0.1:8080", "address of the service, with /metrics, /livez and /readyz")
 	flag.StringVar(&c.node.Name, "name", "", "name of this copy")
 	flag.StringVar(&c.node.SecretFile, "secret-file", "", "file with the cluster secret")
 	flag.StringVar(&c.node.HTTP, "http", "127.0.0.1:7420", "address for the henge command")
 	flag.StringVar(&c.node.RPC, "rpc", "127.0.0.1:7421", "address for requests from other copies")
 	flag.StringVar(&c.node.Gossip, "gossip", "127.0.0.1:7422", "address for gossip")
-	join := flag.String("join", "", "comma-separated gossip addresses of the first three copies")
+	flag.DurationVar(&c.shutdownWait, "wait-on-shutdown", 0, "how long to keep serving after SIGTERM while the cluster needs this copy")
+	flag.BoolVar(&c.node.LeaveOnShutdown, "leave-on-shutdown", false, "hand over the data at SIGTERM, for a directory that does not outlive the process")
+	join := flag.String("join", "", "comma-separated gossip addresses of the first three copies, or one name that resolves to all copies")
 	flag.Parse()
 
 	if *join == "" {
@@ -61,9 +64,13 @@ func run() error {
 	leave := make(chan os.Signal, 1)
 	signal.Notify(leave, syscall.SIGUSR1)
 
-	s, err := openService(ctx, c)
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", *listen)
 	if err != nil {
 		return err
+	}
+	s, err := openService(ctx, c, listener)
+	if err != nil {
+		return errors.Join(err, listener.Close())
 	}
 	return errors.Join(s.serve(ctx, leave), s.close())
 }

@@ -24,14 +24,14 @@ const (
 	backupInterval  = time.Hour
 	backupRetention = 30 * 24 * time.Hour
 	headerTimeout   = 10 * time.Second
-	shutdownTimeout = 20 * time.Second // leaves time for Close within the 30 seconds that Kubernetes allows
+	shutdownTimeout = 20 * time.Second // follows shutdownWait, and leaves time for Close within a further 30 seconds
 )
 
 type config struct {
-	dataDir   string
-	backupDir string // empty for no backups
-	listen    string
-	node      henge.Options
+	dataDir      string
+	backupDir    string        // empty for no backups
+	shutdownWait time.Duration // how long close may wait for the other copies; zero for not at all
+	node         henge.Options
 }
 
 // service is one copy of the service: an HTTP server and the node that it embeds.
@@ -42,8 +42,8 @@ type service struct {
 	server   *http.Server
 }
 
-// openService opens the node and binds the service's port. The caller must call serve and then close.
-func openService(ctx context.Context, c config) (*service, error) {
+// openService opens the node. The caller must call serve, which takes over the listener, and then close.
+func openService(ctx context.Context, c config, listener net.Listener) (*service, error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector())
 	c.node.Registerer = registry
@@ -52,14 +52,11 @@ func openService(ctx context.Context, c config) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", c.listen)
-	if err != nil {
-		return nil, errors.Join(err, node.Close())
-	}
 
 	mux := newCartMux(node.Bucket(cartBucket), c.node.Logger)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if err := node.CheckJoined(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
@@ -123,7 +120,18 @@ func (s *service) backUpPeriodically(ctx context.Context) {
 
 // close announces the shutdown, finishes the requests that the server has accepted, and only then closes the node.
 func (s *service) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), s.config.shutdownWait+shutdownTimeout)
 	defer cancel()
-	return errors.Join(s.node.Drain(ctx), s.server.Shutdown(ctx), s.node.Close())
+
+	// Kubernetes continues a rollout although another pod is down, so keep serving while the cluster needs this node.
+	var waitErr error
+	if s.config.shutdownWait > 0 {
+		waitCtx, cancelWait := context.WithTimeout(ctx, s.config.shutdownWait)
+		defer cancelWait()
+		waitErr = s.node.AwaitSafeToStop(waitCtx)
+	}
+
+	drainErr := s.node.Drain(ctx) // with LeaveOnShutdown, this hands over the node's data
+	shutdownErr := s.server.Shutdown(ctx)
+	return errors.Join(waitErr, drainErr, shutdownErr, s.node.Close())
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -29,7 +30,8 @@ type testCopy struct {
 func startCopy(t *testing.T, c config) testCopy {
 	t.Helper()
 	c.dataDir = t.TempDir()
-	s := testCopy{must.Get(openService(t.Context(), c))(t), make(chan os.Signal, 1), make(chan struct{})}
+	listener := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
+	s := testCopy{must.Get(openService(t.Context(), c, listener))(t), make(chan os.Signal, 1), make(chan struct{})}
 	go func() {
 		defer close(s.exited)
 		if err := errors.Join(s.serve(t.Context(), s.leave), s.close()); err != nil {
@@ -76,7 +78,7 @@ func eventually(t *testing.T, try func() error) {
 func TestService_GrowAndShrink(t *testing.T) {
 	must.SkipUnlessLong(t)
 	const anyPort, cart = "127.0.0.1:0", `{"lines":{"a":{"item":"apple","quantity":2}}}`
-	c := config{listen: anyPort, node: henge.Options{
+	c := config{node: henge.Options{
 		HTTP: anyPort, RPC: anyPort, Gossip: anyPort, Init: true, Expect: 3, AutoManage: true, Partitions: 32, LocalGossip: true,
 		Secret: []byte(secret.New()), Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}}

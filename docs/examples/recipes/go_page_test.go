@@ -173,7 +173,6 @@ func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte)
 // Every complete function in the Go pages of the manual is quoted from a test.
 func TestGoPage_QuotesRecipes(t *testing.T) {
 	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
-	source += string(must.Get(os.ReadFile("go_page_replicas_test.go"))(t))
 	source += string(must.Get(os.ReadFile("../../../jepsen/lab/seats_test.go"))(t))
 	source += string(must.Get(os.ReadFile("accounts_test.go"))(t))
 	source += string(must.Get(os.ReadFile("removed_field_test.go"))(t))
@@ -181,7 +180,6 @@ func TestGoPage_QuotesRecipes(t *testing.T) {
 	source += string(must.Get(os.ReadFile("patterns_test.go"))(t))
 	page := string(must.Get(os.ReadFile("../../go.md"))(t))
 	page += string(must.Get(os.ReadFile("../../recipes.md"))(t))
-	page += string(must.Get(os.ReadFile("../../embedded-service.md"))(t))
 	page += string(must.Get(os.ReadFile("../../data-modelling.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n((?:func|type) .*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) == 0 {

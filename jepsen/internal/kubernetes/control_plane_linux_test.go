@@ -44,7 +44,7 @@ current-context: drill`
 
 const machineTemplate = `{
 	"metadata": {"name": "machine-%[1]d", "labels": {"kubernetes.io/hostname": "machine-%[1]d", "topology.kubernetes.io/zone": "zone-%[2]d"}},
-	"status": {"capacity": {"cpu": "4", "memory": "8Gi", "pods": "10"}, "conditions": [{"type": "Ready", "status": "True"}]}
+	"status": {"capacity": {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi", "pods": "10"}, "conditions": [{"type": "Ready", "status": "True"}]}
 }`
 
 // controlPlane is a Kubernetes cluster without kubelets. Its files are in the working directory.
@@ -85,6 +85,9 @@ func startControlPlane(t *testing.T) *controlPlane {
 	for i := range machines {
 		must.Do(t, c.call(t.Context(), http.MethodPost, "/api/v1/nodes", fmt.Sprintf(machineTemplate, i, i%3), nil))
 	}
+
+	// The scheduler now prefers one machine for all pods, so that only a required anti-affinity keeps them apart.
+	c.kubectl("taint", "nodes", "--selector=kubernetes.io/hostname!=machine-0", "spare:PreferNoSchedule")
 
 	await(t, "the controllers are running", func() error {
 		return c.call(t.Context(), http.MethodGet, corePath+"serviceaccounts/default", "", nil)

@@ -43,7 +43,7 @@ type metadata struct {
 // kubelet stands in for the kubelets of all machines, the volume provisioner and the name server.
 type kubelet struct {
 	*controlPlane
-	binary       string
+	binaries     map[string]string // by the name of their image; every container has them all
 	nameServer   *subprocess.Child
 	isolatedName atomic.Value // a new pod with this name cannot reach other pods
 	heldPrefixes sync.Map     // new pods whose names begin with one of its keys wait, as for an image
@@ -58,10 +58,10 @@ type kubelet struct {
 	endpoints []string // the ready addresses of the Service henge
 }
 
-// startKubelet runs the pods of the control plane with the given binary as their image, until the test ends.
-func startKubelet(c *controlPlane, binary string) *kubelet {
+// startKubelet runs the pods of the control plane until the test ends.
+func startKubelet(c *controlPlane, henge, carts string) *kubelet {
 	t := c.t
-	k := &kubelet{controlPlane: c, binary: binary, provisioned: make(map[string]bool)}
+	k := &kubelet{controlPlane: c, binaries: map[string]string{"henge": henge, "carts": carts}, provisioned: make(map[string]bool)}
 	hosts := must.Get(filepath.Abs("dns.hosts"))(t)
 	must.Do(t, os.WriteFile(hosts, nil, 0o600))
 	k.nameServer = startDaemon(t, "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--log-facility=-", "--user=root",
@@ -113,6 +113,7 @@ func (k *kubelet) sync(ctx context.Context) error {
 			k.pods[i].isDeleted.Store(object.Metadata.DeletionTimestamp != "")
 		case object.Spec.NodeName != "":
 			p := newPod(k, object, len(k.pods))
+			k.checkOwnMachine(p)
 			k.pods = append(k.pods, p)
 			k.tasks.Go(func() {
 				if err := p.run(ctx); err != nil && ctx.Err() == nil {
@@ -122,6 +123,18 @@ func (k *kubelet) sync(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkOwnMachine checks that a new pod does not share its machine with another member of its cluster. The scheduler would
+// prefer that; see startControlPlane. The caller holds mu.
+func (k *kubelet) checkOwnMachine(p *pod) {
+	app := p.Metadata.Labels["app"] // empty for a job
+	for _, other := range k.pods {
+		isMember := app != "" && other.Metadata.Labels["app"] == app && !other.hasExited.Load()
+		if isMember && other.Spec.NodeName == p.Spec.NodeName {
+			k.t.Errorf("%s and %s share %s", other.Metadata.Name, p.Metadata.Name, p.Spec.NodeName)
+		}
+	}
 }
 
 // provisionVolumes creates a volume for each new claim.

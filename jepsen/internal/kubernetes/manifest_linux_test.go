@@ -50,14 +50,14 @@ func TestManifest_Lifecycle(t *testing.T) {
 	must.Do(t, syscall.Mount("proc", "/proc", "proc", 0, ""))
 	must.Do(t, syscall.Mount("tmpfs", "/run", "tmpfs", 0, "")) // for the names of network namespaces
 	must.Do(t, createPodNetwork(t.Context()))
-	d := &drill{kubelet: startKubelet(startControlPlane(t), os.Getenv("HENGE_BINARY"))}
+	d := &drill{kubelet: startKubelet(startControlPlane(t), os.Getenv("HENGE_BINARY"), filepath.Join(dir, "carts"))}
 
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
 		{"install", d.install},
-		{"eviction", d.evictShopPod},
+		{"eviction", d.evictCartsPod},
 		{"rolling update", d.rollOut},
 		{"late successor", d.startLateSuccessor},
 		{"lost volume", d.loseVolume},
@@ -84,15 +84,17 @@ func runInNamespaces(t *testing.T) {
 		t.Skipf("skipped: the Kubernetes drill needs root and namespaces: %v", err)
 	}
 
+	t.Setenv("CGO_ENABLED", "0") // a container has no C library
 	binary := os.Getenv("HENGE_BINARY")
 	if binary == "" {
-		t.Setenv("CGO_ENABLED", "0") // a container has no C library
 		binary = cluster.Built(t)
 	}
+	dir := t.TempDir()
+	must.Get(output(exec.CommandContext(t.Context(), "go", "build", "-o", dir, "../../../docs/examples/carts")))(t)
 	manual := must.Get(filepath.Abs(cmp.Or(os.Getenv("HENGE_MANUAL"), "../../../docs")))(t)
 
 	cmd := exec.CommandContext(t.Context(), must.Get(os.Executable())(t), "-test.run=^"+t.Name()+"$", "-test.v")
-	cmd.Env = append(os.Environ(), workDirVariable+"="+t.TempDir(), "HENGE_BINARY="+binary, "HENGE_MANUAL="+manual)
+	cmd.Env = append(os.Environ(), workDirVariable+"="+dir, "HENGE_BINARY="+binary, "HENGE_MANUAL="+manual)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET, Unshareflags: syscall.CLONE_NEWNS}
 	cmd.Stdout = t.Output()
 	cmd.Stderr = cmd.Stdout
@@ -110,7 +112,7 @@ type drill struct {
 	stopLoad func()
 	written  []string // the paths of the acknowledged puts; the load owns it until stopLoad returns
 
-	evictedAt time.Time // see evictShopPod
+	evictedAt time.Time // see evictCartsPod
 }
 
 func manifestPath(name string) string {
@@ -121,7 +123,8 @@ func manifestPath(name string) string {
 func (d *drill) install() {
 	d.kubectl("create", "secret", "generic", "henge", "--from-literal=secret="+secret.New())
 	d.kubectl("apply", "--validate=strict", "--filename", manifestPath("kubernetes.yaml"))
-	d.installShop()
+	d.installCarts()
+	d.scheduleStatefulSet()
 	d.awaitCluster(3)
 
 	// The format level rises shortly after the start.
@@ -293,7 +296,12 @@ func (d *drill) awaitMembers(p *pod, size int) (status request.Status) {
 func (d *drill) tryHenge(p *pod, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), stepTimeout)
 	defer cancel()
-	return output(p.command(ctx, args...))
+
+	cmd := p.command(ctx, "henge", args...)
+	if strings.HasPrefix(p.Metadata.Name, cartsPrefix) {
+		cmd.Env = append(cmd.Env, "HENGE_SECRET_FILE=/secret/secret") // the example has a flag instead
+	}
+	return output(cmd)
 }
 
 func (d *drill) henge(args ...string) string {

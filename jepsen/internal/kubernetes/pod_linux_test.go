@@ -29,8 +29,9 @@ type podObject struct {
 		TerminationGracePeriodSeconds int
 		SecurityContext               struct{ RunAsUser, RunAsGroup, FSGroup int }
 		Containers                    [1]struct {
-			Args []string
-			Env  []struct {
+			Image string
+			Args  []string
+			Env   []struct {
 				Name, Value string
 				ValueFrom   struct{ FieldRef struct{ FieldPath string } }
 			}
@@ -92,7 +93,8 @@ func (p *pod) run(ctx context.Context) error {
 		return err
 	}
 
-	cmd := p.command(ctx, p.Spec.Containers[0].Args...)
+	program, _, _ := strings.Cut(p.Spec.Containers[0].Image, ":")
+	cmd := p.command(ctx, program, p.Spec.Containers[0].Args...)
 	container, err := subprocess.Start(subprocess.Options{Path: cmd.Path, Args: cmd.Args[1:], Environ: cmd.Env, Log: p.log()})
 	if err != nil {
 		return err
@@ -164,7 +166,7 @@ func (p *pod) supervise(ctx context.Context, container *subprocess.Child) error 
 // terminate sends SIGTERM, and waits for the grace period.
 func (p *pod) terminate(ctx context.Context, container *subprocess.Child) error {
 	// With this flag, a node keeps serving to outlast the removal of its endpoint, which can take longer on a busy machine.
-	hasDelay := slices.ContainsFunc(p.Spec.Containers[0].Args, func(arg string) bool { return strings.HasPrefix(arg, "--wait-on-shutdown") })
+	hasDelay := slices.ContainsFunc(p.Spec.Containers[0].Args, func(arg string) bool { return strings.Contains(arg, "-wait-on-shutdown") })
 	for hasDelay && slices.Contains(p.kubelet.readyEndpoints(), p.address) {
 		if !pause(ctx, syncInterval) {
 			return ctx.Err()
@@ -237,12 +239,13 @@ func (p *pod) setIsolated(isIsolated bool) error {
 func (p *pod) createRoot(ctx context.Context) error {
 	_, err := output(exec.CommandContext(ctx, "sh", "-ec", `
 		mkdir -p $0/etc $0/proc
-		touch $0/henge
+		touch $0/henge $0/carts
 		mount --bind "$1" $0/henge
+		mount --bind "$5" $0/carts
 		mount -t proc proc $0/proc
 		printf '127.0.0.1 localhost\n%s %s\n' $2 $3 > $0/etc/hosts
 		printf 'nameserver %s\nsearch default.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n' $4 > $0/etc/resolv.conf`,
-		p.sandbox, p.kubelet.binary, p.address, p.Metadata.Name, gateway))
+		p.sandbox, p.kubelet.binaries["henge"], p.address, p.Metadata.Name, gateway, p.kubelet.binaries["carts"]))
 
 	for _, mount := range p.Spec.Containers[0].VolumeMounts {
 		i := slices.IndexFunc(p.Spec.Volumes, func(v volume) bool { return v.Name == mount.Name }) // the API server has checked the name
@@ -279,8 +282,8 @@ func (p *pod) mount(ctx context.Context, v volume, target string) error {
 	return errors.Join(os.MkdirAll(dir, 0o770), os.Chmod(dir, 0o770), os.Chown(dir, 0, group), syscall.Mount(dir, target, "", syscall.MS_BIND, ""))
 }
 
-// command returns a command that runs henge in the container, with the container's environment.
-func (p *pod) command(ctx context.Context, args ...string) *exec.Cmd {
+// command returns a command that runs a program in the container, with the container's environment.
+func (p *pod) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.Metadata.Namespace, "status.podIP": p.address}
 	for name, value := range p.Metadata.Labels {
 		fields["metadata.labels['"+name+"']"] = value
@@ -295,7 +298,7 @@ func (p *pod) command(ctx context.Context, args ...string) *exec.Cmd {
 	}
 
 	user := p.Spec.SecurityContext
-	script := fmt.Sprintf(`hostname %s; exec chroot --userspec=%d:%d %s /henge "$@"`, p.Metadata.Name, user.RunAsUser, user.RunAsGroup, p.sandbox)
+	script := fmt.Sprintf(`hostname %s; exec chroot --userspec=%d:%d %s /%s "$@"`, p.Metadata.Name, user.RunAsUser, user.RunAsGroup, p.sandbox, program)
 	cmd := exec.CommandContext(ctx, "nsenter", "--net=/run/netns/"+p.sandbox, "unshare", "--uts", "sh", "-ec", script, "sh")
 	cmd.Env = environ
 	for _, arg := range args {
