@@ -128,8 +128,7 @@ func TestFeed_ResetsAfterStaleSourceIsLost(t *testing.T) {
 		consumer.Follow(t, p[1])
 		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("old"), request.WriteOptions{W: request.All}))(t)
 
-		c.IsolateAndMarkDown(stale, others...)
-		c.IsolateAndMarkDown(serving, others...)
+		c.SplitNetwork([]*nodetest.Node{stale, serving}, others)
 		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("new"), request.WriteOptions{}))(t)
 		time.Sleep(5 * time.Minute)
 
