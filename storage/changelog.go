@@ -40,6 +40,7 @@ type Changes struct {
 
 	logsVersions      atomic.Bool   // records include Change.Version
 	backdatesExpiries atomic.Bool   // the expiry records of copies are backdated
+	hasCopies         atomic.Bool   // this process has backdated a record
 	logsRenewals      atomic.Bool   // TTL renewals are logged as changes
 	renewalsSince     atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
 

@@ -14,15 +14,16 @@ import (
 // A copy of a change is logged no later than the change's timestamp plus the skew (see Tx.Copied). A record is late if it
 // is later than that, as it is after an outage.
 //
-// Invariant: when a member is removed, a known watermark is at least the copyStamp and the expiry of every key that any
-// node has collected, and the time of every late record in that member's logs.
+// Invariant: at each event of the turnover, a known watermark is at least the copyStamp and the expiry of every key that any
+// node has collected. It is also at least the time of every late record of the removed member or, if the replica sets grow,
+// of any member.
 //
 //   - Every member takes part in every GC round, and no key is purged until all have served the commit step. In that step,
 //     a member raises its watermark to those times of the round's candidates.
 //   - A process knows no watermark until it has inherited those of the other members, which first install a cluster state
 //     that lists it. They then commit no round of an older state, and the later rounds include the new member.
-//   - A late record raises the watermark of its store. While that store is leaving, the others keep inheriting from it. It
-//     receives no write from the drop phase on, which precedes its removal.
+//   - A late record raises the watermark of its store. While that store is leaving or the replica sets are growing, the
+//     others keep inheriting from it. A leaving store receives no write from the drop phase on, which precedes its removal.
 //   - Wherever a store may lack one of these times, it uses the present: after a restart, for the round of a release that
 //     sends none, and in the cases of noteMissedRaises.
 //

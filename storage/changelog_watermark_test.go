@@ -63,7 +63,7 @@ func asCopy(tx *Tx, o *causal.Object) *causal.Object {
 }
 
 func asHandoff(tx *Tx, o *causal.Object) *causal.Object {
-	tx.HandedOff()
+	tx.HandedOff(o)
 	return o
 }
 

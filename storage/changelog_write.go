@@ -13,11 +13,12 @@ import (
 
 // txLogState is the change log state of a Tx.
 type txLogState struct {
-	number    uint64 // ID of the bucket's change log; 0 if it has none
-	expiries  uint64 // likewise for its expiry log
-	at        causal.Stamp
-	copied    bool // see Tx.Copied
-	isHandoff bool // see Tx.HandedOff
+	number   uint64 // ID of the bucket's change log; 0 if it has none
+	expiries uint64 // likewise for its expiry log
+	at       causal.Stamp
+	copied   bool // see Tx.Copied
+
+	repeatsVersions, repeatsRenewal bool // see Tx.HandedOff
 }
 
 // Copied marks the transaction as a copy from another replica during a rebalance. Its change log record is backdated to
@@ -31,18 +32,26 @@ type txLogState struct {
 // A cursor is not rewound for a member that joined and left after it was issued. The write time therefore includes the
 // maximum clock skew, or the record of a write by a slower clock could precede that cursor.
 //
-// Every write to a replica that does not serve the partition counts as a copy. A renewal, for example, can bring an old
-// value to a joining replica before the rebalance does, and which of the two comes first must not matter.
+// Every write to a joining replica counts as a copy. A renewal, for example, can bring it an old value before the
+// rebalance does, and which of the two comes first must not matter.
 func (t *Tx) Copied() { t.log.copied = true }
 
-// HandedOff marks the transaction as the delivery of a hint. Its object is then logged as if it were new here, even if
-// nothing changes. A hint shows that a replica has missed a write, so a feed may have read the key without it, or from the
-// hint alone. This record follows every such read.
-func (t *Tx) HandedOff() { t.log.isHandoff = t.log.number != 0 }
+// HandedOff marks the transaction, which has joined a hint's object, as the delivery of that hint. The stored object is then
+// logged again in two cases, even if nothing changes:
+//
+//   - It is newer than the hint. A feed may have read the key from the hint alone, and this record follows every such read.
+//   - This store has backdated copies. If the hint's write came as one, it has no ordinary record here yet.
+func (t *Tx) HandedOff(hint *causal.Object) {
+	if t.log.number == 0 || t.object == nil {
+		return
+	}
+	t.log.repeatsVersions = !hint.Context.Includes(t.object.Context) || t.store.Changes.hasCopies.Load()
+	t.log.repeatsRenewal = t.object.IsRenewed() && t.object.LastRevision() != hint.LastRevision()
+}
 
 // loggedObject returns the stored object, whose versions have been logged before, or nil if they must be logged again.
 func (t *Tx) loggedObject() *causal.Object {
-	if t.log.isHandoff {
+	if t.log.repeatsVersions {
 		return nil
 	}
 	return t.prevObject
@@ -61,7 +70,8 @@ func (t *Tx) beginLog(segment ring.Segment) {
 		return
 	}
 
-	t.log.copied = t.state.Held && !slices.Contains(t.state.Entry.Serving, t.store.Partitions.self)
+	self := t.store.Partitions.self
+	t.log.copied = slices.Contains(t.state.Entry.Next, self) && !slices.Contains(t.state.Entry.Serving, self)
 
 	// If an earlier write of a unit shares the lock, its timestamp stays registered and covers this write too.
 	inFlight := &t.store.Changes.inFlight[segment]
@@ -136,6 +146,7 @@ func (t *Tx) dateRecord(changed causal.Stamp) (at causal.Stamp, isRetained bool)
 	if !t.log.copied || !written.Before(now) {
 		return t.log.at, true
 	}
+	t.store.Changes.hasCopies.Store(true)
 	oldest := now.Add(-t.store.Changes.retention() - retentionSlack)
 	return causal.StampOf(written) | causal.Stamp(uint16(t.pos>>32)), !written.Before(oldest)
 }
@@ -305,9 +316,9 @@ func (t *Tx) logRenewals(b *pebble.Batch) (size int, err error) {
 	if t.log.number == 0 || !t.store.Changes.logsRenewals.Load() {
 		return 0, nil
 	}
-	for _, pair := range [...]struct{ old, now *causal.Object }{{t.loggedObject(), t.object}, {t.prevHint.objectOrNil(), t.hint.objectOrNil()}} {
+	for _, pair := range [...]struct{ old, now *causal.Object }{{t.prevObject, t.object}, {t.prevHint.objectOrNil(), t.hint.objectOrNil()}} {
 		revision := pair.now.LastRevision()
-		if !pair.now.IsRenewed() || revision == pair.old.LastRevision() {
+		if !pair.now.IsRenewed() || revision == pair.old.LastRevision() && !t.log.repeatsRenewal {
 			continue
 		}
 

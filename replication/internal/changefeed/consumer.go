@@ -207,7 +207,7 @@ func (c *Consumer) Cursor() string {
 		cur.listing, cur.after = true, c.listing.after
 	}
 	if c.canCompactCursor() {
-		cur.times = c.positions.roundingTimes(c.isUp)
+		cur.times = c.positions.roundingTimes(c.feed.isUp)
 	}
 	return cur.String()
 }
@@ -341,7 +341,7 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 	updates := make(chan func(), len(c.positions))
 	pending := 0
 	for id, p := range c.positions {
-		if !c.isUp(id) {
+		if !c.feed.isUp(id) {
 			continue
 		}
 		pending++
@@ -432,7 +432,7 @@ func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage)
 				return changes, nil
 			}
 
-			change, err := c.deliver(ctx, e, size)
+			change, err := c.materializeEvent(ctx, e, size)
 			if err != nil {
 				return changes, err
 			}
@@ -449,17 +449,6 @@ func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage)
 	c.positions[id] = p.to
 	setLastCursor()
 	return changes, nil
-}
-
-// deliver returns the consumer's copy of an event, and remembers it. size is as for materializeEvent.
-func (c *Consumer) deliver(ctx context.Context, e *event, size int) (request.Event, error) {
-	change, err := c.materializeEvent(ctx, e, size)
-
-	// A proposal that a get has not returned may be chosen later, so its further records are no duplicates.
-	if err == nil && (!c.needsChosenValue(e) || isSameVersion(change.Value, e.value)) {
-		c.remember(e.key, stateOf(e))
-	}
-	return change, err
 }
 
 // adoptState switches to a newer cluster state. If the bucket's change log was replaced by a new one, the feed sends a
@@ -527,7 +516,7 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 
 	// Read the log itself, unless the member is down or has just failed.
 	now := c.feed.opts.Clock.Now()
-	if now.Before(c.retryAt[id]) || !c.isUp(id) {
+	if now.Before(c.retryAt[id]) || !c.feed.isUp(id) {
 		return eventPage{to: next}, statusUnavailable
 	}
 	p, resp, err := c.stream.readPage(ctx, id, next, 0, c.canUse)

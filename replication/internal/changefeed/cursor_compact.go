@@ -149,15 +149,11 @@ func (c *Consumer) canCompactCursor() bool {
 func (c *Consumer) furthestBehind() (index int) {
 	lowest := ^causal.Stamp(0)
 	for i, m := range c.state.Members {
-		if p := c.positions[m.ID]; p.copies < lowest && c.isUp(m.ID) {
+		if p := c.positions[m.ID]; p.copies < lowest && c.feed.isUp(m.ID) {
 			index, lowest = i, p.copies
 		}
 	}
 	return index
-}
-
-func (c *Consumer) isUp(id ring.NodeID) bool {
-	return id == c.feed.opts.Self || c.feed.opts.Cluster.Up(id)
 }
 
 // resumeFrom sets the consumer's positions from a cursor.

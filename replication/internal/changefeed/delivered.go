@@ -29,8 +29,11 @@ type deliveredSet struct {
 // events. It exceeds the number of changes in one page of a change log.
 const maxDeliveredKeys = 4 * maxPageChanges
 
-// keyState identifies the version of a key that an event reflected. The fields are those of the event.
+// keyState identifies the version of a key that an event reflected.
 type keyState struct {
+	deliveredAt time.Time
+
+	// The other fields are those of the event.
 	seen     causal.Context
 	revision causal.Revision
 	etag     string
@@ -43,9 +46,9 @@ type keyState struct {
 	at     time.Time
 }
 
-func stateOf(e *event) *keyState {
+func stateOf(e *event, deliveredAt time.Time) *keyState {
 	return &keyState{
-		seen: e.seen, revision: e.revision, etag: e.value.ETag, readSeq: e.readSeq,
+		seen: e.seen, revision: e.revision, etag: e.value.ETag, readSeq: e.readSeq, deliveredAt: deliveredAt,
 		isLinearizableDelete: e.isLinearizableDelete, isUnreplicated: e.isUnreplicated, expiry: e.logRecord.Expiry, at: e.at,
 	}
 }
@@ -73,6 +76,14 @@ func (c *Consumer) forgetDeliveries() {
 	c.delivered = deliveredSet{current: make(map[string]*keyState), floor: floor, nextFloor: floor}
 }
 
+// noteDelivery records that the consumer receives e. A listed key is not remembered, because a scan returns no version vector.
+func (c *Consumer) noteDelivery(e *event) {
+	c.noteUnreplicated(e)
+	if c.listing == nil {
+		c.remember(e.key, stateOf(e, c.feed.opts.Clock.Now()))
+	}
+}
+
 func (c *Consumer) remember(key string, state *keyState) {
 	if t := &c.delivered; len(t.current) >= maxDeliveredKeys {
 		*t = deliveredSet{current: make(map[string]*keyState), previous: t.current, floor: t.nextFloor, nextFloor: c.currentFloor()}
@@ -88,15 +99,20 @@ func (c *Consumer) needsEvent(e *event, record storage.Change) bool {
 	if e.isSkipped || !strings.HasPrefix(e.key, c.opts.Prefix) {
 		return false
 	}
-	return !c.delivered.last(e.key).includes(e) || !c.opts.Values && endsStaleReads(record)
+	last := c.delivered.last(e.key)
+	return !last.includes(e) || !c.opts.Values && endsStaleReads(record, c.feed.opts.Clock.Now().Sub(last.deliveredAt))
 }
 
 // endsStaleReads reports whether a replica has stored a version so late that it may have served the previous one after
 // the version's first event. A consumer without values reads the key itself, as a near cache does, so it needs the event
-// again. Such a cache allows for request.DefaultTimeout, and a replica that receives a copy serves no reads yet.
-func endsStaleReads(record storage.Change) bool {
+// again. Such a cache invalidates the key a second time after request.DefaultTimeout, and a replica that receives a copy
+// serves no reads yet.
+//
+// The record's own times exclude a consumer that merely reads it late, and sinceEvent excludes clocks that differ.
+func endsStaleReads(record storage.Change, sinceEvent time.Duration) bool {
 	isVersion := record.Version != 0 && record.Renewal == nil && record.Expiry == 0
-	return isVersion && !record.Copied && record.At.Time().Sub(record.Version.Time()) > request.DefaultTimeout
+	delay := min(sinceEvent, record.At.Time().Sub(record.Version.Time()))
+	return isVersion && !record.Copied && delay > request.DefaultTimeout
 }
 
 // includes reports whether a consumer with this state, which may be nil, already has the version in e or a later one.

@@ -2,6 +2,7 @@ package changefeed
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -12,11 +13,11 @@ func TestDeliveredSet_ExpiredLinearizableValue(t *testing.T) {
 	value := &event{key: "k", seen: object.Context}
 	tombstone := &event{key: "k", seen: object.Context, isLinearizableDelete: true}
 
-	if !stateOf(value).includes(value) || stateOf(value).includes(tombstone) {
+	if !stateOf(value, time.Time{}).includes(value) || stateOf(value, time.Time{}).includes(tombstone) {
 		t.Fatal("after the value, only the value must count as a duplicate")
 	}
 
-	if !stateOf(tombstone).includes(tombstone) {
+	if !stateOf(tombstone, time.Time{}).includes(tombstone) {
 		t.Error("the tombstone would be sent twice")
 	}
 }

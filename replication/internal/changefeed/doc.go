@@ -61,7 +61,7 @@
 // that it is not the last of its key:
 //
 //  1. Every source of an event logs the key again when it gets a later state. A fallback never gets one, so the replicas
-//     log each hint that is handed off, even if it changes nothing (storage.Tx.HandedOff).
+//     log the key when they are handed a hint that is older than their own copy (storage.Tx.HandedOff).
 //
 //  2. A consumer gets an event only if its read began after every record of that key which the consumer has passed, or if
 //     it includes the consumer's last event of that key and was read no earlier. Otherwise the key is read again
@@ -153,7 +153,8 @@
 //
 // # Limits
 //
-// With R = 1, a feed can deliver a write that is then lost with its node. Each join is checked against the maximum
+// With R = 1, a feed trusts one replica while a majority seems up, so it can deliver a state that is then lost with that
+// replica, or that only its log would have corrected. Each join is checked against the maximum
 // clock skew alone, so if all members are replaced repeatedly by nodes whose clocks are each a little further behind, a
 // consumer that is away meanwhile can miss writes.
 //

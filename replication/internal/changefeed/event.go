@@ -143,6 +143,9 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.isUnreplicated = e.isPartial || objectReflects(o, c) && !objectReflects(majority, c)
 	}
 
+	// With R = 1, a read also succeeds on the smaller side of a network partition.
+	e.isUnreplicated = e.isUnreplicated || !s.isMajorityUp(c.Key)
+
 	e.at = s.eventTime(o, c)
 	e.hasRecordTime = o.VersionStamp() == 0
 	e.value = cluster.Value(c.Key, o)
@@ -159,6 +162,18 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.revision = o.LastRevision()
 	}
 	return e, nil
+}
+
+// isMajorityUp reports whether this node considers a majority of a key's primaries to be up.
+func (s *stream) isMajorityUp(key storage.Key) bool {
+	primaries := s.primariesOf(key)
+	down := slices.DeleteFunc(slices.Clone(primaries), s.feed.isUp)
+	return 2*len(down) < len(primaries)
+}
+
+func (s *stream) primariesOf(key storage.Key) []ring.NodeID {
+	state := s.feed.opts.Cluster.ClusterState()
+	return state.Primaries(key.Position().Partition(state.Partitions))
 }
 
 // reuseIfCollected returns the event for c, given that of an earlier record of its key in the same page, or nil if the
@@ -196,11 +211,10 @@ func (s *stream) eventTime(o *causal.Object, c storage.Change) time.Time {
 // because it may have the only copy.
 func (s *stream) findChange(ctx context.Context, member ring.NodeID, c storage.Change, o *causal.Object) (*causal.Object, error) {
 	cluster := s.feed.opts.Cluster
-	state := cluster.ClusterState()
-	primaries := state.Primaries(c.Key.Position().Partition(state.Partitions))
+	primaries := s.primariesOf(c.Key)
 	candidates := []ring.NodeID{member}
 	for _, id := range primaries {
-		if id != member && (id == s.feed.opts.Self || cluster.Up(id)) {
+		if id != member && s.feed.isUp(id) {
 			candidates = append(candidates, id)
 		}
 	}

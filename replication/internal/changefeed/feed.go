@@ -124,6 +124,8 @@ func (f *Feed) Lags() map[string]time.Duration {
 	return lags
 }
 
+func (f *Feed) isUp(id ring.NodeID) bool { return id == f.opts.Self || f.opts.Cluster.Up(id) }
+
 // addConsumer registers a change feed consumer, and returns the shared stream that tails the members' change logs for
 // it.
 func (f *Feed) addConsumer(key streamKey) (*stream, error) {
@@ -133,7 +135,7 @@ func (f *Feed) addConsumer(key streamKey) (*stream, error) {
 		return nil, request.ErrClosed
 	}
 	if f.consumers >= maxConsumers {
-		return nil, fmt.Errorf("%w: this node already has %d change feed consumers; try another node", request.ErrOverload, f.consumers)
+		return nil, fmt.Errorf("%w: this node already has %d change feed consumers; use one feed with a prefix for many keys, or another node", request.ErrOverload, f.consumers)
 	}
 	f.consumers++
 	return f.acquireStreamLocked(key), nil

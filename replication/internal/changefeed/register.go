@@ -32,6 +32,11 @@ func (c *Consumer) readChosenValue(ctx context.Context, e *event) (request.Event
 	if err != nil && !errors.Is(err, request.ErrNotFound) {
 		return request.Event{}, err
 	}
+
+	// A proposal that the get has not returned may be chosen later, so its further records are no duplicates.
+	if isSameVersion(value, e.value) {
+		c.noteDelivery(e)
+	}
 	value.Answers = request.Answers{} // events do not report replica results
 	return e.toPublicWithValue(value), nil
 }

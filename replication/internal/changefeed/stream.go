@@ -124,8 +124,7 @@ func (s *stream) noteLogEnd(member ring.NodeID, at causal.Stamp) {
 
 // knownLogEnds returns the ends of the logs of the nodes from which the key of a member's record may be read.
 func (s *stream) knownLogEnds(member ring.NodeID, key storage.Key) []logEnd {
-	state := s.feed.opts.Cluster.ClusterState()
-	primaries := state.Primaries(key.Position().Partition(state.Partitions))
+	primaries := s.primariesOf(key)
 	ends := make([]logEnd, 0, len(primaries)+1)
 
 	s.mu.Lock()

@@ -28,9 +28,9 @@ const (
 	confirmationTimeout = 500 * time.Millisecond
 )
 
-// noteDelivery records whether the consumer's copy may now have a write that the cluster can lose. That sets a flag in
+// noteUnreplicated records whether the consumer's copy may now have a write that the cluster can lose. That sets a flag in
 // its cursors, which older nodes would reject, and so would older backup programs, which use UntilNow.
-func (c *Consumer) noteDelivery(e *event) {
+func (c *Consumer) noteUnreplicated(e *event) {
 	if !e.isUnreplicated || c.opts.UntilNow || c.state.Format < formatlevel.UnreplicatedCursors {
 		return
 	}
@@ -78,7 +78,7 @@ func (c *Consumer) isReplicated(ctx context.Context, state *ring.State, w delive
 	}
 	missing := len(primaries)/2 + 1
 	for _, id := range primaries {
-		if missing == 0 || !c.isUp(id) {
+		if missing == 0 || !c.feed.isUp(id) {
 			continue
 		}
 		o, err := c.feed.opts.Cluster.ReadAt(ctx, id, w.key, false)

@@ -37,7 +37,7 @@ func (gc *Collector) reportedWatermark() causal.Stamp {
 }
 
 // inheritWatermark raises the store's watermark to those of the other members, once this node is one of them. From then on
-// it queries only the members that are leaving, because they may raise their own for a late record.
+// it queries only the members whose late records a layout change affects: those that leave, or all if replica sets grow.
 //
 // Until it succeeds, the store assumes that a key may have been collected at any time, so a failure is only retried.
 func (gc *Collector) inheritWatermark(state *ring.State) {
@@ -48,14 +48,14 @@ func (gc *Collector) inheritWatermark(state *ring.State) {
 
 	changes := gc.opts.Store.Changes
 	watermark := gc.reportedWatermark()
-	wasKnown := watermark != 0
+	needsAll := watermark == 0 || slices.ContainsFunc(state.Layout, func(e ring.Entry) bool { return len(e.Next) > len(e.Serving) })
 	if !state.Reaping {
 		watermark = max(watermark, emptyWatermark)
 	}
 
 	hasFailed := false
 	for _, m := range state.Members {
-		if m.ID == gc.opts.Self || !gc.isUp(m.ID) || wasKnown && m.Going == "" {
+		if m.ID == gc.opts.Self || !gc.isUp(m.ID) || !needsAll && m.Going == "" {
 			continue
 		}
 		resp, err := gc.callMember(gc.Context(), m.ID, roundRequest{Kind: kindEpochTable, Partitions: []ring.Partition{0}})

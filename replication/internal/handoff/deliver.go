@@ -246,7 +246,7 @@ func (h *Handoff) absorbHint(key storage.Key) {
 		}
 
 		tx.Join(stored.Object)
-		tx.HandedOff()
+		tx.HandedOff(stored.Object)
 		ref := *stored
 		// The new mark keeps acks for the old content from deleting the reference.
 		ref.Object = nil

@@ -102,7 +102,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
 		if m.IsHandoff {
-			tx.HandedOff()
+			tx.HandedOff(m.Object)
 		}
 		if len(m.Targets) > 0 {
 			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, tx.Now(), r.opts.Rand()))
