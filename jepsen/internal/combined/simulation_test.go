@@ -119,6 +119,8 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
 		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance], RoundTrip: s.roundTrip,
 		Grace: s.options.Forget.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
+		WaitsAfterCrash: !s.Enabled[withRollouts], // see stepContext
+
 		Faults: faults, Changes: s.changes, Removals: s.removals, Views: s.inspector.views,
 		Resizes: slices.SortedFunc(slices.Values(s.resizes), func(a, b model.Resize) int { return cmp.Compare(a.From, b.From) }),
 	}

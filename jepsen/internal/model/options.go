@@ -43,6 +43,7 @@ type Options struct {
 	Linearizable            bool          // LWWBucket and CounterBucket are linearizable
 	MayFailOver             bool          // nodes can miss their replica timeout without a fault, because of distance or a busy host
 	HasWrongClientClocks    bool          // leases may overlap, but tokens must still grow
+	WaitsAfterCrash         bool          // a node's start has no deadline that shortens its wait for the wall clock
 	RoundTrip               time.Duration // between regions; 0 if there is only one
 	SyncDelay               time.Duration // the longest fsync, if that exceeds MaxSyncDelay
 	Grace                   time.Duration // of garbage collection; 0 if it is longer than the run

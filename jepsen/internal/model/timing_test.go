@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ func TestGrace_WrongClock(t *testing.T) {
 	}
 }
 
-// Crashes add to each other's lead only if they follow within a second, or while the clocks are stopped.
+// Crashes add to each other's lead of ballots only if they follow within a second, or while the clocks are stopped.
 func TestTimestamps_SuccessiveCrashes(t *testing.T) {
 	for name, tc := range map[string]struct {
 		interval float64
@@ -47,7 +48,38 @@ func TestTimestamps_SuccessiveCrashes(t *testing.T) {
 		}
 		m := New(&Recorder{}, Options{Nodes: 3, Replicas: 3, Faults: tc.faults})
 
-		put := &Operation{Node: "n1", Began: seconds(101), Ended: seconds(101)}
+		put := &Operation{Node: "n1", IsConditional: true, Began: seconds(101), Ended: seconds(101)}
+		put.latestEffect = put.Ended
+		_, latest := m.findTimestamps(&keyHistory{all: []*Operation{put}}, put)
+		if got := latest.Truncate(250 * time.Millisecond); got != seconds(tc.want) {
+			t.Errorf("%s: the latest timestamp is %v, want %v", name, got, seconds(tc.want))
+		}
+	}
+}
+
+// A crash excuses a timestamp in the future only for a key with ballots, or if the node may not have waited for its clock.
+// The leads of several crashes add up only for ballots.
+func TestTimestamps_AfterCrash(t *testing.T) {
+	waits := Options{Nodes: 3, WaitsAfterCrash: true}
+	for name, tc := range map[string]struct {
+		options   Options
+		hasBallot bool
+		earlier   string // the kind of an earlier fault
+		want      float64
+	}{
+		"node has waited": {options: waits, want: 101},
+		"ballots":         {options: waits, hasBallot: true, want: 110},
+		"short deadline":  {options: Options{Nodes: 3}, want: 105.5},
+		"no peers":        {options: Options{Nodes: 1, WaitsAfterCrash: true}, want: 105.5},
+		"slow disk":       {options: waits, earlier: "slowdisk", want: 105.5},
+		"cut link":        {options: waits, earlier: "split", want: 101},
+	} {
+		crash := evidence.Fault{Kind: "kill", Nodes: []string{"n1"}, From: seconds(100), To: seconds(100)}
+		tc.options.Replicas = tc.options.Nodes
+		tc.options.Faults = append(slices.Repeat([]evidence.Fault{crash}, 8), evidence.Fault{Kind: tc.earlier, From: seconds(90), To: seconds(91)})
+		m := New(&Recorder{}, tc.options)
+
+		put := &Operation{Node: "n1", IsConditional: tc.hasBallot, Began: seconds(101), Ended: seconds(101)}
 		put.latestEffect = put.Ended
 		_, latest := m.findTimestamps(&keyHistory{all: []*Operation{put}}, put)
 		if got := latest.Truncate(250 * time.Millisecond); got != seconds(tc.want) {
