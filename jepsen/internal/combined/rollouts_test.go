@@ -31,9 +31,13 @@ const (
 )
 
 // No increment is lost or counted twice, and no removed value returns, while busy keys are trimmed and their counters are
-// folded during faults.
+// folded during faults. Some writes have the context of a listing, or of a read from before a trim.
 func TestSimulation_Rollouts(t *testing.T) {
-	checkPreset(t, []string{keysTrimmed, countersFolded, diskRolledBack, clockWasWrong}, drawRolloutConfig)
+	events := []string{
+		keysTrimmed, countersFolded, diskRolledBack, clockWasWrong,
+		features.WroteWithOldContext, features.ContextMetTrim, features.ContextMetFold,
+	}
+	checkPreset(t, events, drawRolloutConfig)
 }
 
 func hasRollouts(seed uint64) bool { return draw.NewRand(seed, withRollouts).Float64() < rolloutChance }
@@ -41,7 +45,7 @@ func hasRollouts(seed uint64) bool { return draw.NewRand(seed, withRollouts).Flo
 // drawRolloutConfig draws a run with rollouts and busy keys. Every third seed rolls back a disk.
 func drawRolloutConfig(seed uint64) config {
 	forced := preset{
-		withRollouts: true, features.WithBusyKeys: true, "documents": true, withGC: true,
+		withRollouts: true, features.WithBusyKeys: true, "documents": true, features.SequentialDocuments: true, withGC: true,
 		withLateChange: false, features.WithQuietPeriods: false, features.WithSweeps: false, features.WithLargeValues: false,
 
 		// These need a grace period that is longer than the load.

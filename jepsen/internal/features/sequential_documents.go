@@ -47,6 +47,7 @@ func editSequentially(c *session) {
 	key := c.newKey(SequencePrefix) // that prefix exposes the key to the faults of single keys
 	maxPause := draw.Pick(c.r, time.Millisecond, 200*time.Millisecond, 2*time.Second)
 	useStrongQuorums := c.r.IntN(2) == 0
+	kinds := []string{"inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete"}
 
 	for range 4 + c.r.IntN(8) {
 		step := c.drawSession(c.r, c.feature, c.node, model.BasketBucket, key)
@@ -56,7 +57,7 @@ func editSequentially(c *session) {
 			step.quorums = model.StrongQuorums
 		}
 
-		if !step.writeOnceRecovered() {
+		if !step.writeOnceRecovered(kinds...) {
 			return
 		}
 		if c.r.IntN(4) == 0 { // not every time, because a read repairs the stale replicas
@@ -72,7 +73,7 @@ func editSequentially(c *session) {
 
 // writeOnceRecovered sends writes through the session's node until one is not rejected, and reports whether that one has
 // succeeded. A node that is down or cut off thus gets a write as it returns, before it has received its hints.
-func (c *session) writeOnceRecovered() bool {
+func (c *session) writeOnceRecovered(kinds ...string) bool {
 	const maxRejections, pollInterval, retryInterval = 40, 5 * time.Millisecond, 100 * time.Millisecond
 	for range maxRejections {
 		for !c.node.Serving() {
@@ -82,8 +83,7 @@ func (c *session) writeOnceRecovered() bool {
 		}
 
 		n := 1 + c.r.Int64N(99)
-		kind := draw.Pick(c.r, "inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete")
-		if o := c.writeBasket(kind, n); o != nil && o.Outcome != history.Fail {
+		if o := c.writeBasket(draw.Pick(c.r, kinds...), n); o != nil && o.Outcome != history.Fail {
 			return o.IsOK()
 		}
 		if !c.think(draw.Between(c.r, 0, 2*retryInterval)) {
@@ -124,6 +124,8 @@ func (c *session) writeBasket(kind string, n int64) *model.Operation {
 		return c.putBasket(basket{To: leaves{name: n}}, henge.WriteOptions{})
 	case "update":
 		return c.updateBasket(n)
+	case "put back":
+		return c.putBasketBack(name, n)
 	}
 	return c.sendEdit(model.DocumentEdit{Drops: []string{""}}, henge.WriteOptions{}, func(ctx context.Context, b kv.ExtendedBucket, o henge.WriteOptions) (henge.Receipt, error) {
 		return b.Delete(ctx, c.key, o)
@@ -163,7 +165,14 @@ func (c *session) sendEdit(want model.DocumentEdit, options henge.WriteOptions, 
 }
 
 // readBasket reads the session's document. The basket is nil if the read has failed or found nothing.
-func (c *session) readBasket() (value henge.Value, _ *basket) {
+func (c *session) readBasket() (henge.Value, *basket) {
+	return c.observeBasket(func(b kv.ExtendedBucket, options henge.ReadOptions) (henge.Value, error) {
+		return b.Get(c.ctx, c.key, options)
+	})
+}
+
+// observeBasket is readBasket with the given request.
+func (c *session) observeBasket(read func(kv.ExtendedBucket, henge.ReadOptions) (henge.Value, error)) (value henge.Value, _ *basket) {
 	q := c.requestQuorums()
 	options := henge.ReadOptions{R: q.R, Strict: q.Strict}
 	if c.feature == model.FinalRead {
@@ -172,7 +181,7 @@ func (c *session) readBasket() (value henge.Value, _ *basket) {
 
 	o := c.start(history.Get, c.key)
 	err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
-		value, err = b.Get(c.ctx, c.key, options)
+		value, err = read(b, options)
 		return err
 	})
 	c.finish(o, err)
