@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -42,6 +43,10 @@ var keyBuckets = map[string]henge.BucketSettings{
 	"linearizable": {Linearizable: true},
 	"documents":    {Policy: "merge"},
 	"carts":        {Policy: "merge", TTLScope: "document"},
+
+	// Every pod coordinates the writes that it receives.
+	"nearest":           {Policy: "lww", Coordinator: "nearest"},
+	"nearest-documents": {Policy: "merge", Coordinator: "nearest"},
 }
 
 var keyKinds = []keyKind{
@@ -53,6 +58,8 @@ var keyKinds = []keyKind{
 	{"INCR", "redis", withAndWithoutTTL, (*liveKey).incr, (*liveKey).checkNumber},
 	{"counter", "documents", withAndWithoutTTL, (*liveKey).increment, (*liveKey).checkDocument},
 	{"cart", "carts", withAndWithoutTTL, (*liveKey).editCart, (*liveKey).checkDocument},
+	{"nearest-lww", "nearest", withTTL, (*liveKey).put, (*liveKey).checkNumber},
+	{"nearest-counter", "nearest-documents", withAndWithoutTTL, (*liveKey).increment, (*liveKey).checkDocument},
 }
 
 // liveKey is a key with one writer, which therefore knows the key's value.
@@ -236,8 +243,8 @@ func (k *liveKey) measure(s sample) (pins int) {
 		}
 
 		s.raise("bytes of "+k.key, o.EncodedLen())
-		if k.name == "counter" {
-			s.raise("entries of a counter", len(o.Siblings))
+		if strings.HasSuffix(k.name, "counter") {
+			s.raise("entries of a "+k.name, len(o.Siblings))
 		}
 		pins = max(pins, o.CountPins())
 	}

@@ -71,7 +71,7 @@ func TestRollouts_Long(t *testing.T) {
 		t.Run(string(controller), func(t *testing.T) {
 			withService(t, controller, func(t *testing.T, s *service) {
 				for range warmUpWrites {
-					s.mustWrite(s.keysOf("documents", "carts"))
+					s.mustWrite(s.keysOf("documents", "carts", "nearest-documents"))
 				}
 				samples := s.run(rollouts)
 				checkLevel(t, samples[earlyRollouts-windowLength:earlyRollouts], samples[rollouts-windowLength:])
@@ -217,7 +217,7 @@ func (s *service) runInterval(rollout int) sample {
 // checkLimits checks the bounds that hold throughout a run.
 func (s *service) checkLimits(peak sample) {
 	// The context of a document also has its recent removals.
-	for _, k := range s.keysOf("plain", "redis", "linearizable") {
+	for _, k := range s.keysOf("plain", "redis", "linearizable", "nearest") {
 		if length := peak["context of "+k.key]; length > maxContextLength {
 			s.t.Errorf("the context of %s had %d characters, want at most %d", k.key, length, maxContextLength)
 		}
@@ -227,9 +227,12 @@ func (s *service) checkLimits(peak sample) {
 	}
 
 	// A chain of backups ends with its retention. In a Deployment, so does one during which a process has crashed.
-	periods, crashes := int(time.Duration(s.records)*rolloutInterval/backupRetention), s.records/crashInterval
-	if s.fullBackups > 1+periods+crashes {
-		s.t.Errorf("%d of %d backups were full, in %d retention periods with %d crashes", s.fullBackups, s.records, periods, crashes)
+	chains := 1 + int(time.Duration(s.records)*rolloutInterval/backupRetention)
+	if s.controller == deployment {
+		chains += s.records / crashInterval
+	}
+	if s.fullBackups > chains {
+		s.t.Errorf("%d of %d backups were full, want at most %d", s.fullBackups, s.records, chains)
 	}
 
 	if s.pins == 0 {
