@@ -140,6 +140,12 @@
 //     fold, by its context or by rule 5. A put that keeps them leaves an object whose version vector covers the fold, but a
 //     join does not take that for a removal: a fold supersedes its counters, so whoever stores one has not seen the fold.
 //
+//  7. If every replica coordinates the key, a quiet one's writes are overwritten and evicted from the recent operations, so
+//     its counter would change the digest. A trim then drops only obsolete actors, except the replicas' own, and compares
+//     only those (Task.Coordinators). That suffices for rule 2: every replica covers their dots and stores none of them, and
+//     no duplicate depends on them, because no replica has an operation or a pin of theirs. The leader learns the replicas'
+//     actors in a round, so the first trim after a restart can fail.
+//
 // A grace period under twice causal.PinHorizon makes counter entries old after half of it, but never pins. A replica of
 // release 0.11.0 or older compares its whole digest, which never matches, so nothing is trimmed until all replicas of a key
 // have been upgraded. Nothing is dropped by age or size alone, and Report shows a key that cannot be trimmed.

@@ -2,6 +2,7 @@ package gc
 
 import (
 	"encoding/json"
+	"reflect"
 	"testing"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -21,7 +22,7 @@ func TestMessage_TaskEncoding(t *testing.T) {
 		}
 
 		var c candidateKey
-		if err := decode([]byte(encoding), &c); err != nil || c.task() != task {
+		if err := decode([]byte(encoding), &c); err != nil || !reflect.DeepEqual(c.task(), task) {
 			t.Errorf("%s is decoded as %+v, %v; want %+v", encoding, c.task(), err, task)
 		}
 	}

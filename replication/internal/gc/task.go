@@ -30,14 +30,38 @@ const (
 type Task struct {
 	Kind   TaskKind
 	Cutoff causal.Stamp // a Trim compares only the writes that are dated before this
+	// Coordinators limits a Trim to dropping obsolete actors other than these, which is then all that it compares.
+	Coordinators []causal.Actor
+}
+
+func (t Task) dropsOnlyActors() bool { return len(t.Coordinators) > 0 }
+
+// Obsolete returns the records that a Trim drops from an object.
+func (t Task) Obsolete(o *causal.Object) causal.Records {
+	if !t.dropsOnlyActors() {
+		return o.ObsoleteRecords(t.Cutoff)
+	}
+
+	obsolete := o.ObsoleteRecords(0) // no pin is old, so their actors stay too
+	obsolete.Dots = slices.DeleteFunc(obsolete.Dots, func(d causal.Dot) bool { return slices.Contains(t.Coordinators, d.Actor) })
+	return obsolete
 }
 
 // DigestOf returns the digest by which a round compares the replicas' objects.
 func (t Task) DigestOf(o *causal.Object, secret []byte, k storage.Key) causal.Digest {
-	if t.Kind == Trim {
+	if t.Kind != Trim || o == nil {
+		return o.Digest(secret, k.Bucket, k.Key)
+	}
+	if !t.dropsOnlyActors() {
 		return o.DigestBefore(t.Cutoff, secret, k.Bucket, k.Key)
 	}
-	return o.Digest(secret, k.Bucket, k.Key)
+
+	// The summary has neither siblings nor operations, and so never has the digest that an older release compares it with.
+	summary := causal.Object{Policy: o.Policy, Generation: o.Generation}
+	for _, d := range t.Obsolete(o).Dots {
+		summary.Pins = append(summary.Pins, causal.Operation{Dot: d})
+	}
+	return summary.Digest(secret, k.Bucket, k.Key)
 }
 
 // NeedsRecheck reports whether the round must compare the replicas again after its commit; see candidateBatch.recheck.
@@ -71,12 +95,12 @@ func (t Task) Apply(o *causal.Object, r Round) (next *causal.Object, err error) 
 	case Fold:
 		next, err = document.Shrink(o, r.LiveActors, r.Epoch)
 	case Trim:
-		if r.IsLeader {
+		if r.IsLeader && !t.dropsOnlyActors() {
 			next, err = oldCounters(t.Cutoff, r.Grace).Fold(o, r.LiveActors, r.Epoch)
 		}
 
 		// These are the records from before the fold, so the folded actors stay until a later round.
-		next = next.Without(o.ObsoleteRecords(t.Cutoff))
+		next = next.Without(t.Obsolete(o))
 	}
 
 	if err != nil {
@@ -101,6 +125,8 @@ type Criteria struct {
 	Grace    time.Duration
 	Replicas int
 	CanFold  bool // the format level has folds
+	// Coordinators has the actors under which the replicas write, if they all coordinate the object's writes.
+	Coordinators []causal.Actor
 }
 
 // minActorsToTrim is the number of obsolete actors, at 12 characters of a causal context each, that is worth a round.
@@ -141,7 +167,12 @@ func (c Criteria) TrimTask(o *causal.Object) (Task, bool) {
 	if o.Context.Len() < minActorsToTrim && o.CountPins() == 0 {
 		return task, false
 	}
-	obsolete := o.ObsoleteRecords(task.Cutoff)
+
+	limited := Task{Kind: Trim, Cutoff: task.Cutoff, Coordinators: c.Coordinators}
+	if limited.dropsOnlyActors() && len(limited.Obsolete(o).Dots) >= minActorsToTrim {
+		return limited, true
+	}
+	obsolete := task.Obsolete(o)
 	return task, len(obsolete.Dots) >= minActorsToTrim || obsolete.HasPins()
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -71,5 +72,28 @@ func TestTask_WithoutRound(t *testing.T) {
 		if next := must.Get(task.Apply(o, Round{IsLeader: true}))(t); next != o {
 			t.Errorf("%+v has changed the object to %v", task, next)
 		}
+	}
+}
+
+// A trim that compares only obsolete actors neither folds a counter nor drops a pin, its actor or a coordinator's. A replica
+// that ignores the coordinators, as an older release does, finds another digest.
+func TestTask_TrimOfActorsOnly(t *testing.T) {
+	const coordinator, pinned, retired = 100, 101, 102
+	o := counterDocument(t, 6)
+	o.Context = o.Context.Join(causal.NewContext(0, causal.Dot{Actor: coordinator, Counter: 1}, causal.Dot{Actor: pinned, Counter: 1}))
+	o.Pins = []causal.Operation{{Stamp: longAgo, Dot: causal.Dot{Actor: pinned, Counter: 1}, Op: causal.OpID{1, 1}}}
+	grown := *o
+	grown.Context = o.Context.Join(causal.NewContext(0, causal.Dot{Actor: retired, Counter: 1}))
+
+	whole := Task{Kind: Trim, Cutoff: causal.StampOf(longAgo.Time().Add(time.Hour))}
+	task := whole
+	task.Coordinators = []causal.Actor{coordinator}
+	next := must.Get(task.Apply(&grown, Round{Grace: time.Hour, IsLeader: true}))(t)
+	if next.Digest(nil, "", "") != o.Digest(nil, "", "") {
+		t.Errorf("the trim has left %+v, want %+v", next, o)
+	}
+
+	if task.DigestOf(&grown, nil, storage.Key{}) == whole.DigestOf(&grown, nil, storage.Key{}) {
+		t.Error("both kinds of trim have the same digest")
 	}
 }

@@ -144,6 +144,41 @@ func TestTrim_CounterWithSeveralCoordinators(t *testing.T) {
 	})
 }
 
+// A key that all replicas keep overwriting loses its obsolete actors, although the quieter ones have no version or recent
+// operation most of the time. That takes a second round, because the leader learns their actors in the first.
+func TestTrim_OverwrittenThroughSeveralCoordinators(t *testing.T) {
+	for name, bucket := range map[string]ring.Bucket{"lww": lwwBucket, "merge": fieldsBucket} {
+		t.Run(name, func(t *testing.T) {
+			bucket = withQuorumsOfOne(bucket)
+			bucket.Coordinator = ring.CoordinatorNearest
+			runWithKey(t, bucket, func(t *testing.T, c keyCluster) {
+				writers := append(slices.Repeat([]*nodetest.Node{c.leader}, 18), c.second, c.third)
+				put := func(call int) {
+					must.Get(writers[call%len(writers)].Put(t.Context(), "b", "k", fmt.Appendf(nil, `{"n":%d}`, call), request.WriteOptions{}))(t)
+					time.Sleep(500 * time.Microsecond)
+				}
+				put(0)
+				c.addRetiredActors(t, 40)
+
+				// A change of the grace period starts a scan.
+				for _, grace := range []int64{1000, 1001} {
+					var call int
+					for range 5 * len(writers) {
+						put(call)
+						call++
+					}
+					go c.UpdateSettings(t, func(s *ring.Settings) { s.GraceMillis = grace }, c.Nodes...)
+					for range 15 * len(writers) {
+						put(call)
+						call++
+					}
+				}
+				c.expectAtMost(t, 3, 3)
+			})
+		})
+	}
+}
+
 // A key with a TTL, such as a lock, recovers by itself from a context that is too long to be accepted.
 func TestTrim_OverlongContext(t *testing.T) {
 	runWithKey(t, lwwBucket, func(t *testing.T, c keyCluster) {

@@ -57,7 +57,7 @@ type objectAtTick struct {
 
 type objectInTask struct {
 	object *causal.Object
-	task   gc.Task
+	task   *gc.Task
 }
 
 // intern drops the object's GC epoch, because the model keeps that in the nodes.
@@ -118,7 +118,7 @@ func (c *lifetimeCache) isDead(o *causal.Object, tick int8) bool {
 	return c.deaths.get(objectAtTick{o, tick}, func() bool { return gc.IsDead(o, timeOfTick(tick).UnixMilli()) })
 }
 
-func (c *lifetimeCache) digestFor(task gc.Task, o *causal.Object) causal.Digest {
+func (c *lifetimeCache) digestFor(task *gc.Task, o *causal.Object) causal.Digest {
 	return c.digests.get(objectInTask{o, task}, func() causal.Digest { return task.DigestOf(o, nil, storage.Key{}) })
 }
 

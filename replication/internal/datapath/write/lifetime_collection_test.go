@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/statespace"
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -28,7 +29,7 @@ const (
 // A lifetimeRound is the latest GC round, or zero if that has been aborted.
 type lifetimeRound struct {
 	candidate  *causal.Object // the leader's object at the first comparison
-	task       gc.Task
+	task       *gc.Task       // the same pointer for the same scan
 	liveActors [lifetimeReplicas]causal.Actor
 	epoch      int8
 
@@ -101,7 +102,7 @@ func (s *lifetimeSearch) prepare(st *lifetimeState, usage keyUsage, now time.Tim
 
 	next := st.after("a GC round finds the replicas equal")
 	next.left.rounds--
-	next.round = lifetimeRound{candidate: s.join(nil, o), task: *task, epoch: s.budget.rounds - next.left.rounds}
+	next.round = lifetimeRound{candidate: s.join(nil, o), task: task, epoch: s.budget.rounds - next.left.rounds}
 	next.round.hasFallbackRaised = s.budget.messages == 0 && !s.isSloppy // it then never has a hint
 	if s.compareReplicas(&next) || s.fault == skipsFirstComparison {
 		visit(next)
@@ -120,7 +121,13 @@ func (s *lifetimeSearch) selectTask(o *causal.Object, now time.Time, usage keyUs
 	// The product waits for more obsolete actors than a scope has.
 	if usage == keyInUse {
 		task, isDue = s.criteriaAt(now).TrimTask(o)
-		isDue = isDue || !gc.IsDead(o, now.UnixMilli()) && len(o.ObsoleteRecords(task.Cutoff).Dots) > 0
+		if s.trimsOnlyActors {
+			isDue = false
+			for _, actor := range statespace.Actors() {
+				task.Coordinators = append(task.Coordinators, causal.Actor(actor))
+			}
+		}
+		isDue = isDue || !gc.IsDead(o, now.UnixMilli()) && len(task.Obsolete(o).Dots) > 0
 	}
 
 	if !isDue {
@@ -215,7 +222,7 @@ func (s *lifetimeSearch) applyTask(st *lifetimeState, node int, visit func(lifet
 	visit(next)
 }
 
-func actionOf(task gc.Task, o, remains *causal.Object) gcAction {
+func actionOf(task *gc.Task, o, remains *causal.Object) gcAction {
 	switch {
 	case remains == nil:
 		return gcPurge
@@ -247,7 +254,7 @@ func (s *lifetimeSearch) trimAgain(st *lifetimeState, node int, visit func(lifet
 
 	o := st.nodes[node].actual
 	remains := s.trimmed.get(objectInRound{object: o, round: r}, func() *causal.Object {
-		return s.intern(o.Without(r.candidate.ObsoleteRecords(r.task.Cutoff)))
+		return s.intern(o.Without(r.task.Obsolete(r.candidate)))
 	})
 	if remains != o {
 		visit(s.afterAction(st, node, gcTrim, remains))
@@ -265,9 +272,9 @@ func (s *lifetimeSearch) reclaimValues(st *lifetimeState, node int, visit func(l
 	}
 
 	votes := 0
-	digest := s.digestFor(gc.Task{}, s.reclaim(o))
+	digest := s.digestFor(&s.purge, s.reclaim(o))
 	for _, n := range st.replicas() {
-		if s.isDead(n.actual, st.now) && s.digestFor(gc.Task{}, s.reclaim(n.actual)) == digest {
+		if s.isDead(n.actual, st.now) && s.digestFor(&s.purge, s.reclaim(n.actual)) == digest {
 			votes++
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -105,11 +106,12 @@ type lifetimeSearch struct {
 	lifetimeScope
 	lifetimeCache
 	t                testing.TB
-	hasReachedAction bool // see lifetimeScope.reaches
+	purge            gc.Task // the Reclaimer compares the same digests
+	hasReachedAction bool    // see lifetimeScope.reaches
 }
 
 func newLifetimeSearch(t testing.TB, sc lifetimeScope) *lifetimeSearch {
-	return &lifetimeSearch{lifetimeScope: sc, t: t}
+	return &lifetimeSearch{lifetimeScope: sc, t: t, purge: gc.Task{Kind: gc.Purge}}
 }
 
 func (s *lifetimeSearch) model() statespace.Model[lifetimeState] {

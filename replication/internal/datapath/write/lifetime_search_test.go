@@ -38,11 +38,12 @@ type lifetimeScope struct {
 	kinds       []*lifetimeWrite
 	budget      lifetimeBudget
 
-	isSloppy    bool // any node acknowledges a write, although it may have missed any other
-	sharesHints bool // the fallback can also send its hint and keep it, so that a later write has the same actor
-	usage       keyUsage
-	reaches     gcAction      // if set, some history must have it, so that no change of a threshold makes the scope trivial
-	fault       protocolFault // if set, the model has this bug
+	isSloppy        bool // any node acknowledges a write, although it may have missed any other
+	sharesHints     bool // the fallback can also send its hint and keep it, so that a later write has the same actor
+	trimsOnlyActors bool // every trim has the replicas' first actors as its gc.Task.Coordinators
+	usage           keyUsage
+	reaches         gcAction      // if set, some history must have it, so that no change of a threshold makes the scope trivial
+	fault           protocolFault // if set, the model has this bug
 }
 
 // A keyUsage says which tasks a GC round may have.
@@ -200,6 +201,15 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{inc, setFG, reset}, kinds: append(writes{setFG}, edits...), budget: budget{writes: 2, rounds: 1}},
 		{name: "fields-failover", growsWhenFull: true, bucket: fields, usage: keyInUse, reaches: gcTrim,
 			prefix: writes{setFG}, kinds: writes{setF, setFG.burst(), dropF}, budget: budget{writes: 2, ticks: 1, rounds: 1, failovers: 1}},
+
+		{name: "actors", isQuick: true, bucket: siblings, usage: keyInUse, trimsOnlyActors: true, reaches: gcTrim,
+			prefix: writes{put}, kinds: writes{put, del, put.withContext()}, budget: budget{writes: 2, rounds: 1, messages: 1}},
+		{name: "actors-failover", bucket: siblings, usage: keyInUse, trimsOnlyActors: true, reaches: gcTrim,
+			prefix: writes{put}, kinds: writes{put, put.burst()}, budget: budget{writes: 3, rounds: 1, restarts: 1, failovers: 1}},
+		{name: "actors-fields", bucket: fields, usage: keyInUse, trimsOnlyActors: true, isSloppy: true, reaches: gcTrim,
+			prefix: writes{inc, setFG}, kinds: writes{setFG.burst(), reset, keepN, dropN}, budget: budget{writes: 2, rounds: 1, restarts: 1}},
+		{name: "actors-lww", bucket: lww, usage: keyInUse, trimsOnlyActors: true, isSloppy: true, reaches: gcTrim,
+			prefix: writes{put.long()}, kinds: writes{put.long().burst(), del, renew.long()}, budget: budget{writes: 2, rounds: 1, messages: 1}},
 
 		{name: "counters", isQuick: true, growsWhenFull: true, bucket: fields, usage: keyInUse, reaches: gcFold,
 			prefix: counters, kinds: writes{inc, reset, del}, budget: budget{writes: 2, rounds: 2}},
