@@ -26,7 +26,7 @@ import (
 // Each leaf also counts its objects and those that GC could delete or shrink. These counts are maintained incrementally
 // too.
 //
-// A tree takes 20 KiB regardless of the amount of data, or 5 MiB for 256 partitions. A leaf is written under its
+// A tree takes 24 KiB regardless of the amount of data, or 6 MiB for 256 partitions. A leaf is written under its
 // segment's key lock and read without a lock.
 type merkleTree struct {
 	id     atomic.Uint64 // prefix of the partition's metaCache keys; changed to invalidate them
@@ -39,10 +39,11 @@ type merkleTree struct {
 	objects  [ring.SegmentsPerPartition]atomic.Int32
 	expiring [ring.SegmentsPerPartition]atomic.Int32 // per leaf, objects that are deleted or have a TTL
 	prunable [ring.SegmentsPerPartition]atomic.Int32 // per leaf, objects with version vectors or counters that GC can shrink
+	deferred [ring.SegmentsPerPartition]atomic.Int32 // per leaf, those prunable objects that are not worth a rewrite yet
 
 	checkpointed atomic.Bool // no new checkpoint is needed before the next truncation of the leaf log
 
-	// Object counts summed over all Merkle leaves. Most writes change none of them.
+	// Object counts summed over all Merkle leaves. Most writes change none of them. totalPrunable omits the deferred.
 	totalObjects, totalExpiring, totalPrunable atomic.Int64
 }
 
@@ -51,14 +52,18 @@ type merkleTree struct {
 type merkleLeaf struct {
 	hash                        uint64
 	objects, expiring, prunable int32
+
+	// deferred is a lower bound, because releases up to 0.12.0 do not save it. Until Trees.Build corrects it, GC then
+	// only scans more leaves than it needs to.
+	deferred int32
 }
 
 func (l merkleLeaf) plus(m merkleLeaf) merkleLeaf {
-	return merkleLeaf{l.hash ^ m.hash, l.objects + m.objects, l.expiring + m.expiring, l.prunable + m.prunable}
+	return merkleLeaf{l.hash ^ m.hash, l.objects + m.objects, l.expiring + m.expiring, l.prunable + m.prunable, l.deferred + m.deferred}
 }
 
 func (l merkleLeaf) minus(m merkleLeaf) merkleLeaf {
-	return merkleLeaf{l.hash ^ m.hash, l.objects - m.objects, l.expiring - m.expiring, l.prunable - m.prunable}
+	return merkleLeaf{l.hash ^ m.hash, l.objects - m.objects, l.expiring - m.expiring, l.prunable - m.prunable, l.deferred - m.deferred}
 }
 
 // LeafHash returns the hash that an object with the given digest contributes, by XOR, to its Merkle leaf.
@@ -76,12 +81,15 @@ func leafFor(o *causal.Object, digest causal.Digest) merkleLeaf {
 	if o.IsPrunable() || o.HasManyActors() {
 		l.prunable = 1
 	}
+	if o.IsPrunable() && !o.IsWorthPruning() {
+		l.deferred = 1
+	}
 	return l
 }
 
 // leafAt returns the hash and object counts of Merkle leaf i. The caller holds the key lock of segment i.
 func (t *merkleTree) leafAt(i ring.Segment) merkleLeaf {
-	return merkleLeaf{t.leaves[i].Load(), t.objects[i].Load(), t.expiring[i].Load(), t.prunable[i].Load()}
+	return merkleLeaf{t.leaves[i].Load(), t.objects[i].Load(), t.expiring[i].Load(), t.prunable[i].Load(), t.deferred[i].Load()}
 }
 
 // applyDelta applies a change in hash and object counts to Merkle leaf i, the root and the tree's totals. The caller
@@ -95,9 +103,10 @@ func (t *merkleTree) applyDelta(i ring.Segment, delta merkleLeaf) {
 	t.objects[i].Store(l.objects)
 	t.expiring[i].Store(l.expiring)
 	t.prunable[i].Store(l.prunable)
+	t.deferred[i].Store(l.deferred)
 	addIfNonZero(&t.totalObjects, delta.objects)
 	addIfNonZero(&t.totalExpiring, delta.expiring)
-	addIfNonZero(&t.totalPrunable, delta.prunable)
+	addIfNonZero(&t.totalPrunable, delta.prunable-delta.deferred)
 }
 
 func addIfNonZero(total *atomic.Int64, by int32) {
@@ -124,7 +133,7 @@ type Trees struct {
 type Residue struct {
 	Objects int // all objects, including tombstones
 	Mortal  int // objects that are deleted or have a TTL
-	Wide    int // objects whose causal context can be pruned
+	Wide    int // objects whose causal context is worth pruning
 }
 
 // Any reports whether there is anything to garbage-collect, now or in the future.
@@ -146,7 +155,7 @@ type PositionRange struct{ First, Last ring.Position }
 // Remains returns the ranges of partition p that contain objects that GC could delete or shrink, rounded to whole
 // Merkle leaves. known is false if p's Merkle tree is not built yet or this node is not a replica.
 func (ts *Trees) Remains(p ring.Partition) (ranges []PositionRange, known bool) {
-	return ts.rangesWhere(p, func(l merkleLeaf) bool { return l.expiring != 0 || l.prunable != 0 })
+	return ts.rangesWhere(p, func(l merkleLeaf) bool { return l.expiring != 0 || l.prunable != l.deferred })
 }
 
 // ExpiringRanges is like Remains, but only for objects that are deleted or have a TTL.
@@ -341,10 +350,12 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		if t.leafAt(segment) == copied[i] {
 			ts.metaCache.warm(metas.bySegment[i])
 		}
-		t.applyDelta(segment, scanned[i].minus(copied[i]))
+		correction := scanned[i].minus(copied[i])
+		t.applyDelta(segment, correction)
 
 		// In a tree that was already built, a difference means that the cached metadata may be wrong too.
-		mismatch := t.built.Load()
+		isOnlyDeferred := correction == merkleLeaf{deferred: correction.deferred}
+		mismatch := t.built.Load() && !isOnlyDeferred
 		if mismatch {
 			ts.partitions.assignTreeID(t)
 		}

@@ -44,6 +44,8 @@ const (
 	blockKindMeta  = 'h' // metadata cache entries, as length-prefixed names and values
 	blockKindUsage = 'u' // a tree ID, then the BucketID and BucketSize of each bucket in that tree's partition
 	blockKindMixed = 'x' // a tree ID, then segment numbers; see segmentExpiry.hasMixed
+	// blockKindDeferred has the leaf log entries of one tree's leaves that count deferred objects.
+	blockKindDeferred = 'd'
 )
 
 // metaBlockBytes is the size at which a block of metadata cache entries is closed.
@@ -147,8 +149,29 @@ func (s *Store) writeTreeBlocks(w *checkpointWriter, l *partitionTable) map[uint
 		raw := binary.BigEndian.AppendUint32([]byte{blockKindTree}, uint32(p))
 		raw = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(raw, t.id.Load()), l.states[i].Load().Entry.Changed)
 		w.writeBlock(append(t.appendLeaves(append(raw, secret[:]...)), s.Meta.byName[epochRecordName(p)]...))
+		t.writeDeferredBlock(w, p)
 	}
 	return treeIDs
+}
+
+func (t *merkleTree) writeDeferredBlock(w *checkpointWriter, p ring.Partition) {
+	raw := []byte{blockKindDeferred}
+	for i := range ring.Segment(ring.SegmentsPerPartition) {
+		if leaf := t.leafAt(i); leaf.deferred > 0 {
+			raw = (&leafEntry{leafValue, p, i, leaf}).appendTo(raw)
+		}
+	}
+	if len(raw) > 1 {
+		w.writeBlock(raw)
+	}
+}
+
+func (s *Store) readDeferredBlock(raw []byte) error {
+	return decodeLeafEntries(raw, func(e leafEntry) {
+		if t := s.Partitions.checkpoints[e.partition]; t != nil {
+			t.leaves[e.segment].deferred = e.leaf.deferred
+		}
+	})
 }
 
 // writeMetaBlocks writes the metadata cache entries that belong to the given trees.
@@ -211,6 +234,10 @@ func (s *Store) readCheckpoint(r *checkpointReader) error {
 			s.Usage.readBlock(raw[1:], treeIDs)
 		case blockKindMixed:
 			s.Usage.readMixedBlock(raw[1:])
+		case blockKindDeferred:
+			if err := s.readDeferredBlock(raw[1:]); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -241,7 +268,7 @@ func (s *Store) readTreeBlock(raw []byte) *treeCheckpoint {
 	t := &treeCheckpoint{id: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]), secret: [sha256.Size]byte(raw[20:])}
 	for leaf := range slices.Chunk(raw[header:all], encodedLeafSize) {
 		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(leaf[10+4*n:])) }
-		t.leaves[binary.BigEndian.Uint16(leaf)%ring.SegmentsPerPartition] = merkleLeaf{binary.BigEndian.Uint64(leaf[2:]), count(0), count(1), count(2)}
+		t.leaves[binary.BigEndian.Uint16(leaf)%ring.SegmentsPerPartition] = merkleLeaf{binary.BigEndian.Uint64(leaf[2:]), count(0), count(1), count(2), 0}
 	}
 	s.Partitions.checkpoints[p] = t
 	return t

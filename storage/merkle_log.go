@@ -63,6 +63,10 @@ const (
 	leafReset leafEntryKind = 2 // objects of the partition have changed in a way that is not logged
 )
 
+// deferredIndex, plus twice the count of a leaf's deferred objects, follows the leaf's entry if there are any. Releases up to
+// 0.12.0 take that for the reset of a partition that does not exist, and ignore it.
+const deferredIndex = 1<<31 | 1
+
 func (e *leafEntry) appendTo(dst []byte) []byte {
 	index := (uint64(e.partition)*ring.SegmentsPerPartition + uint64(e.segment)) << 1
 	switch e.kind {
@@ -72,6 +76,9 @@ func (e *leafEntry) appendTo(dst []byte) []byte {
 		dst = binary.BigEndian.AppendUint64(binary.AppendUvarint(dst, index), e.leaf.hash)
 		for _, n := range [...]int32{e.leaf.objects, e.leaf.expiring, e.leaf.prunable} {
 			dst = binary.AppendUvarint(dst, uint64(uint32(n)))
+		}
+		if e.leaf.deferred > 0 {
+			dst = binary.AppendUvarint(dst, deferredIndex+2*uint64(e.leaf.deferred))
 		}
 	}
 	return dst
@@ -103,6 +110,9 @@ func decodeLeafEntries(raw []byte, visit func(leafEntry)) error {
 			e.leaf.objects = int32(next())
 			e.leaf.expiring = int32(next())
 			e.leaf.prunable = int32(next())
+			if following, _ := binary.Uvarint(raw); following > deferredIndex {
+				e.leaf.deferred = int32((next() - deferredIndex) / 2)
+			}
 		}
 		if !valid {
 			return errLeafLog

@@ -157,7 +157,7 @@ func TestLeafLog_MalformedRecordIsDiscarded(t *testing.T) {
 }
 
 func FuzzDecodeLeafEntries(f *testing.F) {
-	f.Add((&leafEntry{leafValue, 3, 7, merkleLeaf{1, 2, 3, 4}}).appendTo([]byte{1}))
+	f.Add((&leafEntry{leafValue, 3, 7, merkleLeaf{1, 2, 3, 4, 2}}).appendTo([]byte{1}))
 	f.Fuzz(func(_ *testing.T, raw []byte) {
 		_ = decodeLeafEntries(raw, func(e leafEntry) { _ = [ring.SegmentsPerPartition]bool{}[e.segment] })
 	})

@@ -50,10 +50,10 @@ func checkTrees(t testing.TB, s *Store) int {
 		if r.Object.IsDeletedOrExpiring() {
 			residue[p].Mortal++
 		}
-		if r.Object.IsPrunable() {
+		if r.Object.IsWorthPruning() {
 			residue[p].Wide++
 		}
-		if r.Object.IsDeletedOrExpiring() || r.Object.IsPrunable() {
+		if r.Object.IsDeletedOrExpiring() || r.Object.IsWorthPruning() {
 			first, _ := p.SegmentRange(r.Position.Segment(testPartitions), testPartitions)
 			remains[first] = true
 		}

@@ -19,6 +19,8 @@ type Dump struct {
 	// coordinator failover.
 	Entries, Actors int
 	Twin            bool
+	// ValueBytes is the total size of the siblings' values.
+	ValueBytes int
 	// Err is set if the replica could not be queried. Such a dump is not compared.
 	Err string
 }
@@ -129,15 +131,23 @@ func Rest(left []Work, before, after []Effort) Result {
 	return r
 }
 
+// A value may keep one obsolete actor for each valueBytesPerActor of its size, up to maxDeferredActors.
+const (
+	valueBytesPerActor = 48
+	maxDeferredActors  = 15
+)
+
 // Narrow checks that garbage collection has pruned the version vectors of a quiescent cluster to the actors of their
 // siblings. A key with a write that was applied twice after a coordinator failover is exempt and only counted, because
-// its version vector must keep both dots.
+// its version vector must keep both dots. So is a value that is too large to be rewritten for its few obsolete actors.
 func Narrow(dumps []Dump) Result {
 	r := newResult("narrow")
 	for _, d := range dumps {
 		r.Stats["copies"]++
-		switch {
-		case d.Entries <= d.Actors:
+		switch obsolete := d.Entries - d.Actors; {
+		case obsolete <= 0:
+		case obsolete <= maxDeferredActors && obsolete*valueBytesPerActor < d.ValueBytes:
+			r.Stats["large values"]++
 		case d.Twin:
 			r.Stats["twins"]++
 		default:

@@ -61,6 +61,9 @@ func TestNarrow(t *testing.T) {
 		"as many entries as actors":      {[]Dump{{Entries: 2, Actors: 2}}, Valid},
 		"more":                           {[]Dump{{Entries: 3, Actors: 2}}, Invalid},
 		"more, with a duplicate version": {[]Dump{{Entries: 3, Actors: 2, Twin: true}}, Valid},
+		"one more, with a small value":   {[]Dump{{Entries: 2, Actors: 1, ValueBytes: 48}}, Invalid},
+		"15 more, with a large value":    {[]Dump{{Entries: 16, Actors: 1, ValueBytes: 10000}}, Valid},
+		"16 more, with a large value":    {[]Dump{{Entries: 17, Actors: 1, ValueBytes: 10000}}, Invalid},
 		"absent key":                     {[]Dump{{}}, Valid},
 		"no dumps":                       {nil, Unknown},
 	} {

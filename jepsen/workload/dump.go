@@ -36,6 +36,9 @@ func primaryDumps(bucket, key string, e request.Explanation) (list []checker.Dum
 		}
 		d := checker.Dump{Bucket: bucket, Key: key, Node: r.Name, State: formatReplicaState(r), Entries: len(r.Context)}
 		d.Actors, d.Twin = countActors(r)
+		for _, s := range r.Siblings {
+			d.ValueBytes += s.Size
+		}
 		if r.Result != request.ResultOK {
 			d.Err = fmt.Sprintf("%s %s", r.Result, r.Detail)
 		}

@@ -76,6 +76,33 @@ func (o *Object) IsPrunable() bool {
 	return o.Context.Len() > o.SiblingActors() || o.CountPins() > 0
 }
 
+// MinActorsToPrune is the number of obsolete actors, at 12 characters of a causal context each, for which GC rewrites an
+// object of any size.
+const MinActorsToPrune = 16
+
+// IsWorthPruning reports whether the object is prunable, and that frees enough for every replica to rewrite it. Each restart
+// leaves an obsolete actor in the keys that are then overwritten, so GC would otherwise write nearly all values twice.
+// Documents, linearizable keys and keys with pins always qualify, because pruning drops more than their actors.
+//
+// Merkle leaves store how many objects do not qualify, so a change of this rule needs new records for that count.
+func (o *Object) IsWorthPruning() bool {
+	if !o.IsPrunable() {
+		return false
+	}
+	obsolete := o.Context.Len() - o.SiblingActors()
+	if obsolete >= MinActorsToPrune || o.Policy == Merge || o.Register != nil || o.CountPins() > 0 {
+		return true
+	}
+
+	// The obsolete actors must take a quarter as much as the values.
+	const actorBytes = 12
+	size := 0
+	for i := range o.Siblings {
+		size += o.Siblings[i].Size
+	}
+	return obsolete*actorBytes >= size/4
+}
+
 // SiblingActors returns the number of distinct actors that have a sibling.
 func (o *Object) SiblingActors() (actors int) {
 	for i := range o.Siblings { // sorted by dot, and therefore by actor

@@ -124,3 +124,36 @@ func TestMortal_TombstonesAndExpiry(t *testing.T) {
 		t.Error("nil object is reported as Mortal or Wide")
 	}
 }
+
+// A plain value is pruned once its obsolete actors take a quarter of its size, or are many. Other objects are pruned for one.
+// A stripped object gives the same result, because the Merkle leaves count both.
+func TestIsWorthPruning(t *testing.T) {
+	const large = 10 << 10
+	for name, tc := range map[string]struct {
+		size, obsolete int
+		edit           func(*Object)
+		want           bool
+	}{
+		"nothing to prune":  {size: 1},
+		"small":             {size: 48, obsolete: 1, want: true},
+		"larger":            {size: 100, obsolete: 2},
+		"larger, one more":  {size: 100, obsolete: 3, want: true},
+		"large":             {size: large, obsolete: MinActorsToPrune - 1},
+		"large, many":       {size: large, obsolete: MinActorsToPrune, want: true},
+		"document":          {large, 1, func(o *Object) { o.Policy = Merge }, true},
+		"linearizable":      {large, 1, func(o *Object) { o.Register = &RegisterState{} }, true},
+		"record of a retry": {large, 0, func(o *Object) { *o = *o.Pin(OpID{1, 1}, 0) }, true},
+	} {
+		o := (*Object)(nil).Put(Write{Dot: Dot{1, 1}, Stamp: 1, Op: OpID{1, 1}, Policy: LWW, Value: make([]byte, tc.size)})
+		for i := range Actor(tc.obsolete) {
+			o.Context = o.Context.withDot(Dot{i + 2, 1}, 0)
+		}
+		if tc.edit != nil {
+			tc.edit(o)
+		}
+
+		if o.IsWorthPruning() != tc.want || o.Strip().IsWorthPruning() != tc.want {
+			t.Errorf("%s: got %t, and %t without the value; want %t", name, o.IsWorthPruning(), o.Strip().IsWorthPruning(), tc.want)
+		}
+	}
+}

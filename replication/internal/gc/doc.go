@@ -103,6 +103,9 @@
 // repeats the prepare step after step 3, because a newer entry from such an actor may have arrived
 // just before step 2.
 //
+// Every replica rewrites the values of an object that it prunes, so a plain value keeps a few obsolete actors unless it is
+// small (causal.Object.IsWorthPruning). The Merkle leaves count such objects apart, so that a scan does not read them.
+//
 // # Keys that are in use
 //
 // Those tasks need equal digests, and so a key at rest. A live key that is written all the time or has a TTL is trimmed

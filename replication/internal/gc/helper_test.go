@@ -36,7 +36,12 @@ func newCluster(t *testing.T) *testCluster {
 
 func newClusterAt(t *testing.T, level int) *testCluster {
 	t.Helper()
-	c := &testCluster{Cluster: testcluster.New(t, testcluster.Options{Nodes: 4, Level: level}), members: map[ring.NodeID]*testMember{}}
+	return newClusterWith(t, testcluster.Options{Nodes: 4, Level: level})
+}
+
+func newClusterWith(t *testing.T, o testcluster.Options) *testCluster {
+	t.Helper()
+	c := &testCluster{Cluster: testcluster.New(t, o), members: map[ring.NodeID]*testMember{}}
 	c.Install(c.Next(func(d *ring.State) { d.Reaping, d.Settings.GraceMillis = true, 1 }))
 	for _, n := range c.Nodes {
 		m := &testMember{Node: n}

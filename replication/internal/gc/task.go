@@ -129,8 +129,8 @@ type Criteria struct {
 	Coordinators []causal.Actor
 }
 
-// minActorsToTrim is the number of obsolete actors, at 12 characters of a causal context each, that is worth a round.
-const minActorsToTrim = 16
+// minActorsToTrim gives the context of a key that is in use the same bound as that of a large value at rest.
+const minActorsToTrim = causal.MinActorsToPrune
 
 // minCountersToFold exceeds the actors that can be live by two, so that a fold always has something to merge.
 func (c Criteria) minCountersToFold() int { return c.Replicas + 2 }
@@ -146,7 +146,7 @@ func (c Criteria) TaskAtRest(o *causal.Object) Task {
 		return Task{} // they expire, so only a trim folds them, and pruning at every scan would starve it
 	case o.IsDeletedOrExpiring() && !o.HasRetryRecords():
 		return Task{Kind: AwaitExpiry}
-	case o.IsPrunable():
+	case o.IsWorthPruning():
 		return Task{Kind: Prune}
 	}
 	return Task{}
