@@ -160,3 +160,34 @@ func TestContext_UpdateOfEntryOnNodeThatIsDown(t *testing.T) {
 		})
 	}
 }
+
+// An update that would copy a stored entry is rejected if its client has read the removal of that entry, and only a node
+// that is down has the removal. The removal of a set's element copies nothing, and succeeds.
+func TestContext_UpdateAfterRemovalOnNodeThatIsDown(t *testing.T) {
+	for name, tc := range map[string]struct {
+		start, update string
+		isRejected    bool
+	}{
+		"counter": {`{"inc":{"f":60}}`, `{"set":{"y":2},"inc":{"f":1}}`, true},
+		"array":   {`{"set":{"f":[1,2]}}`, `{"remove":{"f":[1]}}`, true},
+		"set":     {`{"add":{"f":[1,2]}}`, `{"remove":{"f":[1]}}`, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithKey(t, fieldsBucket, func(t *testing.T, c keyCluster) {
+				c.update(t, c.leader, `{"set":{"x":0}}`, request.WriteOptions{W: request.All})
+				c.update(t, c.leader, tc.start, request.WriteOptions{W: request.All})
+				c.isolate(c.third)
+				must.Get(c.third.CoordinateHere(t, c.key, `{"x":0}`, request.WriteOptions{W: 1}))(t) // removes f
+				c.update(t, c.leader, `{"set":{"x":1}}`, request.WriteOptions{})
+				must.Get(c.third.Replica.JoinLocal(t.Context(), c.key, c.stored(t, c.leader), storage.KindJoin))(t)
+
+				err := c.leader.MergeUpdate(t, c.key, tc.update, request.WriteOptions{Context: c.listContext(t, c.third)})
+				if errors.Is(err, request.ErrQuorum) != tc.isRejected || err != nil && !tc.isRejected {
+					t.Errorf("the update returned %v", err)
+				}
+				c.heal(c.third)
+				c.third.ExpectValues(t, c.key, `{"x":1}`)
+			})
+		})
+	}
+}

@@ -142,6 +142,8 @@
 //     covers them too, because their actors stay until all replicas have the fold. A write that removes them then drops the
 //     fold, by its context or by rule 5. A put that keeps them leaves an object whose version vector covers the fold, but a
 //     join does not take that for a removal: a fold supersedes its counters, so whoever stores one has not seen the fold.
+//     The exception is a context that covers only some of the dots that a fold lists, because its read precedes one of the
+//     increments, or an earlier fold among them. A fold has only one sum, so all of it stays, as in rule 5.
 //
 //  7. If every replica coordinates the key, a quiet one's writes are overwritten and evicted from the recent operations, so
 //     its counter would change the digest. A trim then drops only obsolete actors, except the replicas' own, and compares

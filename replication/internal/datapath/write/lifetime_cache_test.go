@@ -17,7 +17,7 @@ type lifetimeCache struct {
 	valueSets lifetimeMemo[serialValueSet, *serialValueSet]
 
 	joins     lifetimeMemo[[2]*causal.Object, *causal.Object]
-	findings  lifetimeMemo[[2]*causal.Object, bool]
+	findings  lifetimeMemo[lifetimeInput, bool]
 	writes    lifetimeMemo[lifetimeInput, *causal.Object]
 	proposals lifetimeMemo[lifetimeInput, proposalResult]
 	texts     lifetimeMemo[objectAtTick, string]

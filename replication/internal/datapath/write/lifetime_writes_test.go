@@ -299,7 +299,7 @@ func (s *lifetimeSearch) canCoordinate(st *lifetimeState, coordinator int, kind 
 	if kind.hasContext && st.clientRead.actual == nil {
 		return false
 	}
-	if kind.isUpdateWithContext() && !s.findsSeenEntries(st, coordinator) {
+	if kind.isUpdateWithContext() && !s.findsSeenEntries(st, coordinator, kind) {
 		return false
 	}
 	if s.isSloppy || s.recreatedAs != nil { // with a recreated bucket, finishWrite reads
@@ -312,17 +312,15 @@ func (s *lifetimeSearch) canCoordinate(st *lifetimeState, coordinator int, kind 
 
 // findsSeenEntries reports whether fetchSeenVersions lets an update proceed, because the coordinator has the entries that
 // the client has read, or has read all nodes.
-func (s *lifetimeSearch) findsSeenEntries(st *lifetimeState, coordinator int) bool {
+func (s *lifetimeSearch) findsSeenEntries(st *lifetimeState, coordinator int, kind *lifetimeWrite) bool {
 	own := st.nodes[coordinator].lifetimePair
 	isUnread := func(n lifetimeNode) bool { return s.joinPairs(own, n.lifetimePair) != own }
 	if !slices.ContainsFunc(st.nodes[:], isUnread) {
 		return true
 	}
 
-	return s.findings.get([2]*causal.Object{own.actual, st.clientRead.actual}, func() bool {
-		req := writeRequest{clientContext: new(st.clientRead.actual.Seen())}
-		return req.findsSeenEntries(own.actual)
-	})
+	in := lifetimeInput{kind: kind, stored: own.actual, seen: st.clientRead.actual}
+	return s.findings.get(in, func() bool { return s.requestOf(in).findsSeenEntries(in.stored) })
 }
 
 // isMirrored reports whether a first write differs from another only by an exchange of nodes 1 and 2.

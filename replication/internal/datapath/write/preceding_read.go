@@ -156,9 +156,14 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 const textReadAgain = "the causal context may cover a write that no reachable node has, so read the key again and use the new context"
 
 // findsSeenEntries reports whether a document stores or has superseded every entry that the write's client has read. It
-// must not require the whole causal context, from which GC may have dropped actors since that read.
+// does not require the whole causal context, from which GC may have dropped actors since that read. The exception is an update
+// that reuses entries, which also needs the removals that its client has read, and those have no entry.
 func (req *writeRequest) findsSeenEntries(o *causal.Object) bool {
-	return o.Seen().Context.Includes(req.clientContext.OfEntries())
+	needed := req.clientContext.OfEntries()
+	if req.update.ReusesEntries(o) {
+		needed = req.clientContext.Context
+	}
+	return o.Seen().Context.Includes(needed)
 }
 
 // downMembers returns a request.ReplicaResult for each member that is down and may store versions of the key, for use in
