@@ -83,8 +83,10 @@ func TestPrune_LeavesLargeValuesAlone(t *testing.T) {
 		overwrite(fmt.Sprint("large", i), 2, valueBytes)
 	}
 
-	// A small value is worth pruning, so that its partition is scanned.
-	overwrite("small", 2, 1)
+	// Small values are worth pruning, so the first scan visits their partitions, and must skip the large values there.
+	for i := range 8 {
+		overwrite(fmt.Sprint("small", i), 2, 1)
+	}
 
 	for _, scan := range []string{"first", "later"} {
 		read, written := c.scanAll(t, &walBytes)
