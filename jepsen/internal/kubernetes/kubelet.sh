@@ -16,7 +16,8 @@ set -euo pipefail
 self=$(realpath "$0") machines=$(seq "${MACHINES:-3}") controllers="cpu cpuacct cpuset memory devices freezer blkio pids systemd"
 isolate=(unshare --mount --pid --cgroup --uts --ipc --fork --kill-child)
 
-await() { for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done; echo "timed out: $*" >&2; return 1; }
+# await returns an explicit 0, because in a trap, a bare return has the status of the command before the trap.
+await() { for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return 0; sleep 0.5; done; echo "timed out: $*" >&2; return 1; }
 daemon() { "$@" >>"$1.log" 2>&1 & }
 fail() { echo "$*" >&2; exit 1; }
 
