@@ -61,6 +61,13 @@ func (t Task) DigestOf(o *causal.Object, secret []byte, k storage.Key) causal.Di
 	for _, d := range t.Obsolete(o).Dots {
 		summary.Pins = append(summary.Pins, causal.Operation{Dot: d})
 	}
+
+	// The actors of a fold's counters must stay until all replicas have that fold.
+	for i := range o.Siblings {
+		if s := &o.Siblings[i]; o.Policy == causal.Merge && s.ContentType == causal.Fold {
+			summary.Pins = append(summary.Pins, causal.Operation{Stamp: 1, Dot: s.Dot}) // the stamp distinguishes it from an actor
+		}
+	}
 	return summary.Digest(secret, k.Bucket, k.Key)
 }
 
