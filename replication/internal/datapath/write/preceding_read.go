@@ -12,6 +12,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
 )
 
 // This file performs the reads that a plan puts before a write.
@@ -160,7 +161,7 @@ const textReadAgain = "the causal context may cover a write that no reachable no
 // that reuses entries, which also needs the removals that its client has read, and those have no entry.
 func (req *writeRequest) findsSeenEntries(o *causal.Object) bool {
 	needed := req.clientContext.OfEntries()
-	if req.update.ReusesEntries(o) {
+	if document.ReusesEntries(req.update, o) {
 		needed = req.clientContext.Context
 	}
 	return o.Seen().Context.Includes(needed)
