@@ -47,7 +47,10 @@ type turnoverWatermark struct {
 	isKnown        bool         // InheritWatermark has been called
 
 	hasBeenMember bool // this process has installed a cluster state that lists it
-	missesRaises  bool // under the last one, it may not learn of a GC round or of a late record
+	missesRounds  bool // under the last one, GC rounds may proceed without it
+
+	going    []ring.Member // the members that the last one is removing
+	reported []ring.NodeID // those of them that were passed to NoteFinalReport
 }
 
 // Watermark returns the timestamp of the newest record that a rebalance may not replace, such as that of a collected
@@ -92,23 +95,47 @@ func (cs *Changes) NoteLateRecord(at causal.Stamp) {
 	cs.watermark.lastLateRecord = max(cs.watermark.lastLateRecord, at)
 }
 
-// noteMissedRaises raises the watermark to the present if GC rounds may have run without this member, because fallbacks
-// are limited, or because it has left the cluster and joined again. It does the same while late records may be lost
-// unnoticed: an expelled member cannot report its own, and if several members leave at once, one missed report can hide all
-// records of a change. The caller holds installSem.
-func (cs *Changes) noteMissedRaises(d *ring.State) {
-	going := slices.DeleteFunc(slices.Clone(d.Members), func(m ring.Member) bool { return m.Going == "" })
-	losesReports := len(going) > 1 || len(going) == 1 && going[0].Going == ring.Expelled
-	missesRaises := losesReports || d.LimitsFallbacks()
+// NoteFinalReport records that NoteLateRecord has been called for a leaving member which receives no more writes.
+func (cs *Changes) NoteFinalReport(member ring.NodeID) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if !slices.Contains(cs.watermark.reported, member) {
+		cs.watermark.reported = append(cs.watermark.reported, member)
+	}
+}
 
+// noteMissedRaises raises the watermark to the present if GC rounds may have run without this member, because fallbacks
+// are limited, or because it has left the cluster and joined again. It does the same if late records may have been lost
+// unnoticed. The caller holds installSem.
+func (cs *Changes) noteMissedRaises(d *ring.State) {
 	w := &cs.watermark
 	isMember := cs.partitions.isMember(d)
-	if isMember && (w.missesRaises || missesRaises) {
+	lacksReport := cs.updateGoing(d)
+	if isMember && (w.missesRounds || d.LimitsFallbacks() || lacksReport) {
 		cs.RaiseWatermarkToNow()
 	}
 
 	w.hasBeenMember = w.hasBeenMember || isMember
-	w.missesRaises = missesRaises || w.hasBeenMember && !isMember
+	w.missesRounds = d.LimitsFallbacks() || w.hasBeenMember && !isMember
+}
+
+// updateGoing records the members that d is removing, and reports whether it lacks one whose final report is needed but
+// missing. An expelled member never reports, and members that leave together may have all the late records of a change.
+func (cs *Changes) updateGoing(d *ring.State) (lacksReport bool) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+
+	w := &cs.watermark
+	lacksReport = slices.ContainsFunc(w.going, func(m ring.Member) bool {
+		isNeeded := m.Going == ring.Expelled || len(w.going) > 1
+		return isNeeded && !d.IsMember(m.ID) && !slices.Contains(w.reported, m.ID)
+	})
+
+	w.going = slices.DeleteFunc(slices.Clone(d.Members), func(m ring.Member) bool { return m.Going == "" })
+	if len(w.going) == 0 || d.Change != nil && d.Change.Reverting {
+		w.reported = nil
+	}
+	return lacksReport
 }
 
 // noteIfLate calls NoteLateRecord if the transaction's record is late for a change with the given timestamp. The record of a

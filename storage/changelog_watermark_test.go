@@ -108,8 +108,13 @@ func TestWatermark_ResetsOnlyReadersBehindIt(t *testing.T) {
 		}},
 		"one member leaves": {meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Leaves, 1), s.NodeID(), 101, 102) }},
 		"two members leave": {wantsReset: true, meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Leaves, 1, 2), s.NodeID(), 101, 102) }},
-		"member expelled":   {wantsReset: true, meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Expelled, 1), s.NodeID(), 101, 102) }},
-		"late new key":      {wantsReset: true, meanwhile: func(s *rolloutStore) { s.joinVersion(1, time.Hour, nil) }},
+		"two members leave and report": {meanwhile: func(s *rolloutStore) {
+			s.install(markGoing(ring.Leaves, 1, 2), s.NodeID(), 101, 102)
+			s.Changes.NoteFinalReport(101)
+			s.Changes.NoteFinalReport(102)
+		}},
+		"member expelled": {wantsReset: true, meanwhile: func(s *rolloutStore) { s.install(markGoing(ring.Expelled, 1), s.NodeID(), 101, 102) }},
+		"late new key":    {wantsReset: true, meanwhile: func(s *rolloutStore) { s.joinVersion(1, time.Hour, nil) }},
 		"handoff after the copy": {wantsReset: true, meanwhile: func(s *rolloutStore) {
 			s.joinVersion(1, time.Hour, asCopy)
 			s.joinVersion(1, time.Hour, asHandoff)

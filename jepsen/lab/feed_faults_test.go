@@ -154,6 +154,23 @@ func TestFeed_StaleSourceIsReplaced(t *testing.T) {
 	}
 }
 
+// Without a fault, a backup stays incremental across a rollout that replaces two members at a time.
+func TestBackup_RolloutOfTwoAtATime(t *testing.T) {
+	withFeedCluster(t, "5:one,one:-:lww", 0, func(t *testing.T, c *feedCluster) {
+		c.collectOneKey()
+		c.putBatch("lww", numberedKeys(10), 0)
+		dir := t.TempDir()
+		c.backUpTo(dir)
+		time.Sleep(4 * feedSkew)
+
+		c.replace(2, 2, "")
+		c.write("lww", "new", 'P')
+		if c.backUpTo(dir) {
+			t.Error("the backup is a full one")
+		}
+	})
+}
+
 // follow counts the events of a connected consumer on a node, until the returned function is called.
 func (c *feedCluster) follow(node *henge.Node, bucket string, o henge.ChangeOptions) (stop func() (events, resets int)) {
 	ctx, cancel := context.WithCancel(c.t.Context())

@@ -66,6 +66,9 @@ func (gc *Collector) inheritWatermark(state *ring.State) {
 		}
 		watermark = max(watermark, resp.Watermark)
 		changes.NoteLateRecord(resp.LastLateRecord)
+		if m.Going != "" && !slices.ContainsFunc(state.Layout, func(e ring.Entry) bool { return e.StoresWrites(m.ID) }) {
+			changes.NoteFinalReport(m.ID)
+		}
 	}
 
 	// One member's watermark covers all rounds. If no member has one, only the present does.
