@@ -17,12 +17,6 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// The release from which docs/upgrade.md upgrades.
-const (
-	previousCommit = "130b4a31" // 0.12.0
-	previousLevel  = 9
-)
-
 // An operator follows the manual from the installation to a disaster, while an application writes. No acknowledged write
 // is lost before the disaster, and the restore after it is exact.
 func TestRunbooks_ClusterLifecycle(t *testing.T) {
