@@ -122,7 +122,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.opts.LogKeys, "log-keys", false, "show keys in logs and traces in plain text instead of as hashes")
 	flags.BoolVar(&f.opts.DisableScripts, "disable-scripts", false, "reject the Lua scripts of Redis clients; set it on every node")
 	flags.BoolVar(&f.opts.Pprof, "pprof", false, "serve profiles under /debug/pprof")
-	flags.BoolVar(&f.opts.LocalGossip, "local-gossip", false, "for nodes on one machine: detect failures within about two seconds, and use a third of the CPUs")
+	flags.BoolVar(&f.opts.LocalGossip, "local-gossip", false, "for nodes on one machine: detect failures within about two seconds, and use a third of the CPUs, but at least two")
 	flags.BoolVar(&f.stopAtEOF, "stop-at-eof", false, "exit when standard input is closed")
 	flags.StringVar(&f.offsetFile, "clock-offset", "", "file with an offset to add to the clock: 8 bytes of big-endian nanoseconds, re-read on every use (for tests)")
 	flags.StringToStringVar(&f.opts.Seams.Routes, "route", nil, "redirect traffic for a peer address, as ADDR=VIA; may be repeated (for tests)")

@@ -18,3 +18,11 @@ func TestMemory_BudgetsFit(t *testing.T) {
 		last = cache
 	}
 }
+
+func TestProcsPerNode_AtLeastTwo(t *testing.T) {
+	for processors, want := range map[int]int{1: 2, 2: 2, 6: 2, 7: 3, 64: 22} {
+		if got := ProcsPerNode(processors); got != want {
+			t.Errorf("%d processors: a node gets %d, want %d", processors, got, want)
+		}
+	}
+}
