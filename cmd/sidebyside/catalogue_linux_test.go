@@ -4,11 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
@@ -32,20 +35,8 @@ func TestCatalogue_KeysFollowMultiple(t *testing.T) {
 // the loads are void, and are published all the same.
 func TestCatalogue_ReportsEveryPhase(t *testing.T) {
 	must.SkipUnlessLong(t)
-	out := t.TempDir()
 	binary := hengeBinary(t)
-	runErr := run(t.Context(), []string{
-		"-catalogue", "-keys", "200", "-seconds", "2", "-clients", "2", "-henge", binary, "-before", binary, "-dir", t.TempDir(), "-out", out,
-	})
-	if runErr != nil && !errors.Is(runErr, errVoidLoad) {
-		t.Fatal(runErr)
-	}
-
-	var results struct {
-		Figures []figure
-		Loads   []sustainedLoad
-	}
-	must.Do(t, json.Unmarshal(must.Get(os.ReadFile(filepath.Join(out, "catalogue.json")))(t), &results))
+	results := runCatalogue(t, "-seconds", "2", "-warm-up", "0", "-henge", binary, "-before", binary, "-before-loads", "ttl")
 	figures := make(map[string]float64)
 	for _, f := range results.Figures {
 		figures[f.System+", "+f.Name] = f.Value
@@ -58,7 +49,7 @@ func TestCatalogue_ReportsEveryPhase(t *testing.T) {
 			"95 % reads, closed loop: requests per second":            0,
 			"50/50, closed loop: requests per second":                 0,
 			"overwrites: bytes on disk per byte stored, on each node": 1,
-			"overwrites: peak resident MiB of a node so far":          10,
+			"overwrites: peak resident MiB of a node":                 10,
 		} {
 			if got := figures[system+", "+name]; got <= least {
 				t.Errorf("%s, %s is %g, want more than %g", system, name, got, least)
@@ -66,12 +57,87 @@ func TestCatalogue_ReportsEveryPhase(t *testing.T) {
 		}
 	}
 
-	if len(results.Loads) != 8 || slices.ContainsFunc(results.Loads, sustainedLoad.isVoid) != (runErr != nil) {
-		t.Fatalf("%d loads, %v; want 8, and an error only if one is void", len(results.Loads), runErr)
+	// Each version has two closed loops. This one has five open loops, and the baseline one.
+	if len(results.Loads) != 10 {
+		t.Fatalf("%d loads, want 10", len(results.Loads))
 	}
 	for _, load := range results.Loads {
 		checkIntervals(t, load)
+		if slowest := load.Floor["get"].percentile(100); (slowest == 0) != strings.Contains(load.Load, "closed loop") || slowest == failedMicros {
+			t.Errorf("%s: the floor's gets are %v, want successes beside each open loop", load, load.Floor["get"])
+		}
 	}
+}
+
+// Garbage collection scans a bucket with a TTL in the second half of a load. That depends on the product's delay of the
+// first scan, which the benchmark has copied. A scan begins up to ten seconds after it is due.
+func TestCatalogue_ScanIsDueInTheMiddle(t *testing.T) {
+	must.SkipUnlessLong(t)
+	results := runCatalogue(t, "-seconds", "28", "-warm-up", "8", "-loads", "ttl", "-henge", hengeBinary(t))
+
+	load := results.Loads[len(results.Loads)-1]
+	const leaderBytes = 200 * 10240 / nodes
+	if scanned := load.Intervals[3].CollectorBytes - load.Intervals[1].CollectorBytes; scanned < leaderBytes/2 {
+		t.Errorf("%s: a node scanned %g bytes in the second half, want about %d", load, scanned, leaderBytes)
+	}
+}
+
+type catalogueResults struct {
+	Figures []figure
+	Loads   []sustainedLoad
+}
+
+// runCatalogue measures 200 keys with the given further flags. It checks that the run fails only if a load is void.
+func runCatalogue(t *testing.T, flags ...string) (results catalogueResults) {
+	t.Helper()
+	out := t.TempDir()
+	err := run(t.Context(), append([]string{"-catalogue", "-keys", "200", "-clients", "2", "-dir", t.TempDir(), "-out", out}, flags...))
+	if err != nil && !errors.Is(err, errVoidLoad) {
+		t.Fatal(err)
+	}
+
+	must.Do(t, json.Unmarshal(must.Get(os.ReadFile(filepath.Join(out, "catalogue.json")))(t), &results))
+	if slices.ContainsFunc(results.Loads, sustainedLoad.isVoid) != (err != nil) {
+		t.Fatalf("the run returned %v, want an error if and only if a load is void", err)
+	}
+	return results
+}
+
+func TestCatalogue_RejectsFlags(t *testing.T) {
+	for line, want := range map[string]string{
+		"-catalogue -loads half":        `unknown load "half"`,
+		"-catalogue -before-loads half": `unknown load "half"`,
+		"-catalogue -seconds 900":       "would scan before the middle",
+		"-catalogue -systems etcd":      "measures only Henge",
+	} {
+		if _, err := parseFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", line, err, want)
+		}
+	}
+}
+
+// Every file is evicted once in a second, and no more than a hundredth of them at the same instant.
+func TestCatalogue_EvictionIsSpread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		paths := make([]string, 950)
+		for i := range paths {
+			paths[i] = strconv.Itoa(i)
+		}
+
+		var evicted []string
+		perInstant := map[time.Duration]int{}
+		began := time.Now()
+		must.Do(t, evictSpread(paths, func(path string) error {
+			evicted = append(evicted, path)
+			perInstant[time.Since(began)]++
+			return nil
+		}))
+
+		largest := slices.Max(slices.Collect(maps.Values(perInstant)))
+		if !slices.Equal(evicted, paths) || largest > 10 || time.Since(began) != time.Second {
+			t.Errorf("evicted %d of %d files in %s, up to %d at once", len(evicted), len(paths), time.Since(began), largest)
+		}
+	})
 }
 
 // checkIntervals checks that the intervals of a load have all its requests, and that the probe ran without failures.
@@ -111,12 +177,12 @@ func TestCatalogue_VoidLoad(t *testing.T) {
 
 // A request counts in the interval in which it was due, however late its response is, and a failed one as the slowest.
 func TestCatalogue_IntervalsFollowDueTime(t *testing.T) {
-	l := loadgen.Load{Duration: 5 * time.Minute}
+	l := loadgen.Load{Duration: 4 * time.Minute}
 	intervals := observeIntervals(&l)
 	l.Observe(loadgen.Get, 59*time.Second, 2*time.Minute, nil)
-	l.Observe(loadgen.Put, 299*time.Second, time.Millisecond, io.EOF)
+	l.Observe(loadgen.Put, 239*time.Second, time.Millisecond, io.EOF)
 
-	if first, last := intervals[0]["get"], intervals[4]["put"]; first[120_000_000] != 1 || last[failedMicros] != 1 {
+	if first, last := intervals[0]["get"], intervals[3]["put"]; first[120_000_000] != 1 || last[failedMicros] != 1 {
 		t.Errorf("the first interval has the gets %v, and the last the puts %v", first, last)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hengedb/henge/cmd/internal/loadgen"
+	"github.com/hengedb/henge/storage/clock"
 	"github.com/prometheus/procfs"
 	"golang.org/x/sync/errgroup"
 )
@@ -20,12 +21,15 @@ import (
 // This file runs one load of -catalogue without a pause, and records it in intervals. README.md states the rules.
 
 const (
-	// intervalsPerLoad makes an interval of an open loop last a minute by default.
-	intervalsPerLoad = 5
+	// intervalsPerLoad makes an interval of an open loop last a minute by default. It is even, so that the scan is due
+	// between two intervals.
+	intervalsPerLoad = 4
 	// backlogSamples is how often the backlog is sampled in an interval. It rises with each flush and falls with each
 	// compaction, so only its mean shows a trend.
 	backlogSamples = 12
 	backlogMetric  = "henge_store_compaction_debt_bytes"
+	// collectorMetric counts the bytes that garbage collection has paid for, which shows whether a load has covered a scan.
+	collectorMetric = `henge_governor_bytes_total{class="reaping"}`
 
 	// maxStolenCores is the steal time in an interval above which its load is void. Like maxForeignCores, it is never
 	// adjusted to a run's results.
@@ -46,6 +50,7 @@ type sustainedLoad struct {
 	System       string     `json:"system"`
 	Load         string     `json:"load"`
 	Latencies    latencies  `json:"latencies"`
+	Floor        latencies  `json:"floor,omitempty"` // of the same open loop without a store
 	StartBacklog float64    `json:"backlog_bytes_at_start"`
 	EndBacklog   float64    `json:"backlog_bytes_at_end"`
 	Intervals    []interval `json:"intervals"`
@@ -54,18 +59,15 @@ type sustainedLoad struct {
 // latencies has a histogram for each operation.
 type latencies map[string]histogram
 
-func (l latencies) formatP99(op loadgen.Op) string {
-	return formatMillis(l[op.String()].percentile(99))
-}
-
 // interval is a part of a load. A request belongs to the interval in which it was due.
 type interval struct {
-	EndSeconds   float64   `json:"end_seconds"`
-	Requests     latencies `json:"requests"`
-	Probe        latencies `json:"probe"`
-	Backlog      float64   `json:"mean_backlog_bytes"` // the compaction debt of a node
-	StolenCores  float64   `json:"stolen_cores"`       // taken by the host of a virtual machine
-	ForeignCores float64   `json:"foreign_cores"`      // used by other programs
+	EndSeconds     float64   `json:"end_seconds"`
+	Requests       latencies `json:"requests"`
+	Probe          latencies `json:"probe"`
+	Backlog        float64   `json:"mean_backlog_bytes"` // the compaction debt of a node
+	CollectorBytes float64   `json:"collector_bytes"`    // a node's collectorMetric since its start
+	StolenCores    float64   `json:"stolen_cores"`       // taken by the host of a virtual machine
+	ForeignCores   float64   `json:"foreign_cores"`      // used by other programs
 }
 
 // isVoid reports whether the machine was too busy in any interval. Only what the nodes cannot cause counts. That excludes the
@@ -74,34 +76,13 @@ func (s sustainedLoad) isVoid() bool {
 	return slices.ContainsFunc(s.Intervals, func(i interval) bool { return i.StolenCores > maxStolenCores || i.ForeignCores > maxForeignCores })
 }
 
-func (s sustainedLoad) String() string {
-	text := fmt.Sprintf("%s, %s: p99 of gets %s ms and of puts %s ms; backlog of %.0f MiB at the start and %.0f at the end.", s.System, s.Load,
-		s.Latencies.formatP99(loadgen.Get), s.Latencies.formatP99(loadgen.Put), s.StartBacklog/(1<<20), s.EndBacklog/(1<<20))
-	if s.isVoid() {
-		text += " This load is void."
-	}
-	return text
-}
-
-var intervalHeading = []string{
-	"until s", "p99 of gets ms", "p99 of puts ms", "mean backlog MiB", "probe's p99 of reads ms", "probe's p99 of fsyncs ms", "stolen cores", "foreign cores",
-}
-
-func (i interval) cells() []string {
-	return []string{
-		fmt.Sprintf("%g", i.EndSeconds), i.Requests.formatP99(loadgen.Get), i.Requests.formatP99(loadgen.Put), fmt.Sprintf("%.0f", i.Backlog/(1<<20)),
-		i.Probe.formatP99(loadgen.Get), i.Probe.formatP99(loadgen.Put), fmt.Sprintf("%.3f", i.StolenCores), fmt.Sprintf("%.3f", i.ForeignCores),
-	}
-}
-
-// sustain runs a load while it probes the disk and watches the nodes and the machine. It returns the rate of requests.
-func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, disk diskProbe) (float64, error) {
-	result := sustainedLoad{System: c.sys.accessPaths[0].name, Load: l.Workload.Name + ", closed loop"}
-	if l.Rate > 0 {
-		result.Load = fmt.Sprintf("%s at %s/s", l.Workload.Name, formatFigure(l.Rate))
-	}
+// sustain runs a load while it probes the disk and watches the nodes and the machine. It completes and records the result,
+// and returns the rate of requests.
+func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, result sustainedLoad) (float64, error) {
+	result.System = c.sys.accessPaths[0].name
 	probeLoad := m.newLoad(mixed, spareClients)
 	probeLoad.Rate = diskProbeRate
+	probeLoad.WarmUp = l.WarmUp
 	probeLoad.Duration = l.Duration
 	requests := observeIntervals(&l)
 	probes := observeIntervals(&probeLoad)
@@ -113,7 +94,7 @@ func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, 
 		return err
 	})
 	group.Go(func() error {
-		_, err := loadgen.Run(ctx, disk, probeLoad)
+		_, err := loadgen.Run(ctx, m.probe, probeLoad)
 		return err
 	})
 	group.Go(func() error { return m.watchLoad(ctx, c, l, &result) })
@@ -154,14 +135,15 @@ func observeIntervals(l *loadgen.Load) []latencies {
 
 // watchLoad samples the backlog and the machine's CPU while a load lasts, and adds its intervals to the result.
 func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load, result *sustainedLoad) (err error) {
-	ours := []int{os.Getpid()}
-	for _, other := range m.clusters {
-		ours = append(ours, other.nodePIDs()...)
-	}
+	ours := slices.Concat([]int{os.Getpid()}, c.nodePIDs(), m.floor.nodePIDs())
 	began := time.Now().Add(l.WarmUp)
 	length := l.Duration / intervalsPerLoad
+	if err := clock.Sleep(ctx, clock.System{}, l.WarmUp); err != nil {
+		return err
+	}
+
 	before, cpuErr := readLostCPU(ours)
-	result.StartBacklog, err = readBacklog(ctx, c.config)
+	result.StartBacklog, err = readMeanMetric(ctx, c.config, backlogMetric)
 	if err := errors.Join(err, cpuErr); err != nil {
 		return err
 	}
@@ -170,21 +152,20 @@ func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load
 		current := interval{EndSeconds: (time.Duration(i+1) * length).Seconds()}
 		for sample := range backlogSamples {
 			due := began.Add(time.Duration(i*backlogSamples+sample+1) * length / backlogSamples)
-			select {
-			case <-time.After(time.Until(due)):
-			case <-ctx.Done():
-				return context.Cause(ctx)
+			if err := clock.Sleep(ctx, clock.System{}, time.Until(due)); err != nil {
+				return err
 			}
 
-			result.EndBacklog, err = readBacklog(ctx, c.config)
+			result.EndBacklog, err = readMeanMetric(ctx, c.config, backlogMetric)
 			if err != nil {
 				return err
 			}
 			current.Backlog += result.EndBacklog / backlogSamples
 		}
 
-		after, err := readLostCPU(ours)
-		if err != nil {
+		after, cpuErr := readLostCPU(ours)
+		current.CollectorBytes, err = readMeanMetric(ctx, c.config, collectorMetric)
+		if err := errors.Join(err, cpuErr); err != nil {
 			return err
 		}
 		current.StolenCores = (after.stolen - before.stolen) / length.Seconds()
@@ -195,20 +176,20 @@ func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load
 	return nil
 }
 
-// readBacklog returns the mean compaction debt of the nodes, in bytes.
-func readBacklog(ctx context.Context, s nodeConfig) (mean float64, err error) {
+// readMeanMetric returns the mean of a metric over the nodes.
+func readMeanMetric(ctx context.Context, s nodeConfig, name string) (mean float64, err error) {
 	for _, addr := range s.addrs(clientPort) {
 		text, err := fetchMetrics(ctx, addr)
 		if err != nil {
 			return 0, err
 		}
 
-		var debt float64
-		_, value, _ := strings.Cut(string(text), "\n"+backlogMetric+" ")
-		if _, err := fmt.Sscan(value, &debt); err != nil {
-			return 0, fmt.Errorf("read the metric %s of %s: %w", backlogMetric, addr, err)
+		var value float64
+		_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
+		if _, err := fmt.Sscan(rest, &value); err != nil {
+			return 0, fmt.Errorf("read the metric %s of %s: %w", name, addr, err)
 		}
-		mean += debt / nodes
+		mean += value / nodes
 	}
 	return mean, nil
 }

@@ -23,6 +23,7 @@ type cluster struct {
 	sys    system
 	dir    string
 	subdir string // if set, a node's data is below its directory, which may be a mount point that other clusters share
+	procs  int    // if set, the GOMAXPROCS of each node
 	nodes  []*nodeProcess
 }
 
@@ -46,7 +47,7 @@ func (c *cluster) startOnFreePorts(ctx context.Context, flags ...string) error {
 	if err != nil {
 		return err
 	}
-	c.config = nodeConfig{System: c.sys.name, Ports: ports, Path: c.sys.path, Flags: flags}
+	c.config = nodeConfig{System: c.sys.name, Ports: ports, Path: c.sys.path, Flags: flags, Procs: c.procs}
 	return c.start(ctx)
 }
 
@@ -158,7 +159,7 @@ func (c *cluster) processes() []loadgen.Process {
 // loadName is the name of the load generator among the measured processes.
 const loadName = "load"
 
-// stop stops all nodes concurrently.
+// stop stops all nodes concurrently. It does nothing if they have been stopped already.
 func (c *cluster) stop() error {
 	problems := make([]error, len(c.nodes))
 	var stopping sync.WaitGroup
@@ -170,6 +171,7 @@ func (c *cluster) stop() error {
 		})
 	}
 	stopping.Wait()
+	c.nodes = nil
 	return errors.Join(problems...)
 }
 
@@ -229,7 +231,12 @@ const stopTimeout = 20 * time.Second
 // runBinary starts the system's binary. The returned stop function also sends SIGINT, because the binary may ignore its
 // standard input.
 func runBinary(s nodeConfig, args ...string) (func() error, error) {
-	c, err := subprocess.Start(subprocess.Options{Path: s.Path, Args: args})
+	environ := os.Environ()
+	if s.Procs > 0 {
+		environ = append(environ, fmt.Sprint("GOMAXPROCS=", s.Procs))
+	}
+
+	c, err := subprocess.Start(subprocess.Options{Path: s.Path, Args: args, Environ: environ})
 	if err != nil {
 		return nil, err
 	}

@@ -115,9 +115,9 @@ func (b *benchmark) writeEmbeddedResults() error {
 		}
 	}
 
-	setup := fmt.Sprintf("Each store runs inside the load generator, on a machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
+	setup := fmt.Sprintf("Each store runs inside the load generator, on a machine with %s, %d uniformly chosen keys, values of %d bytes, "+
 		"closed loop, %g s per workload, medians of %s. CPU is per key, and includes the load generator.",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, b.seconds, b.describeRounds())
+		describeMachine(), b.keys, b.size, b.seconds, b.describeRounds())
 	raw, err := json.MarshalIndent(map[string]any{"conditions": setup, "medians": rows, "rounds": b.points}, "", "  ")
 	if err != nil {
 		return err

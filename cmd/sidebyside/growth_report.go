@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,8 +83,8 @@ func formatSI(n int) string {
 // growthTables returns a Markdown table per system, with a column per dataset size.
 func (b *benchmark) growthTables() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Three nodes and the load generator on one machine with %d cores (%s/%s), %d clients, %g s per workload. CPU covers the nodes only.\n",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.maxClients(), b.seconds)
+	fmt.Fprintf(&text, "Three nodes and the load generator on one machine with %s, %d clients, %g s per workload. CPU covers the nodes only.\n",
+		describeMachine(), b.maxClients(), b.seconds)
 
 	var notes []string
 	for _, name := range b.growthSystems() {

@@ -150,6 +150,15 @@ func dialHenge(s nodeConfig) (*client.Client, error) {
 	return client.New(client.Options{URLs: urls})
 }
 
+// withHengeClient calls use with a client for all nodes, and then closes the client.
+func withHengeClient(s nodeConfig, use func(*client.Client) error) error {
+	c, err := dialHenge(s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(c), c.Close())
+}
+
 func (h *hengeClient) Get(ctx context.Context, key string) error {
 	_, err := h.keys.Get(ctx, key, h.read)
 	return err
@@ -198,17 +207,16 @@ func fillHenge(ctx context.Context, c *cluster, l loadgen.Load, logf func(string
 
 // setTransferLimit sets the rate limit for background work and returns the previous one.
 func setTransferLimit(ctx context.Context, s nodeConfig, mibps int) (before int, err error) {
-	c, err := dialHenge(s)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	settings, err := c.Settings(ctx)
-	if err != nil {
-		return 0, err
-	}
-	_, err = c.SetSettings(ctx, client.SettingsChange{TransferMiBps: &mibps})
-	return settings.TransferMiBps, err
+	err = withHengeClient(s, func(c *client.Client) error {
+		settings, err := c.Settings(ctx)
+		if err != nil {
+			return err
+		}
+		before = settings.TransferMiBps
+		_, err = c.SetSettings(ctx, client.SettingsChange{TransferMiBps: &mibps})
+		return err
+	})
+	return before, err
 }
 
 // unknownTrees is the metric for the number of Merkle trees that a node has yet to build.

@@ -119,10 +119,7 @@ func walkFiles(dir string, visit func(*os.File) error) error {
 				err = errors.Join(visit(f), f.Close())
 			}
 		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		return err
+		return ignoreNotExist(err)
 	})
 }
 

@@ -116,10 +116,10 @@ func (b *benchmark) describeLatencySetup() string {
 	}
 	valid := len(slices.DeleteFunc(slices.Clone(b.blocks), func(measured block) bool { return measured.Void }))
 
-	setup := fmt.Sprintf("Three nodes and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
+	setup := fmt.Sprintf("Three nodes and the load generator on one machine with %s, %d uniformly chosen keys, values of %d bytes, "+
 		"open loop: %s, each after %g s of warm-up. Latency counts from the time that a request was due, and is pooled over %d valid blocks of %d, "+
 		"with 95%% intervals. CPU and disk reads are per request.",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, strings.Join(durations, ", "), b.warmUp, valid, len(b.blocks))
+		describeMachine(), b.keys, b.size, strings.Join(durations, ", "), b.warmUp, valid, len(b.blocks))
 	if valid < b.rounds {
 		setup += " The run is incomplete, so do not publish its percentiles."
 	}

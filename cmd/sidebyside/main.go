@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -61,6 +62,8 @@ type options struct {
 	henge       string
 	before      string
 	redis       string
+
+	loadGroups, beforeLoadGroups []string // the open loops of -catalogue, for this version and for the baseline
 }
 
 // latencyDefaults replace the defaults of other flags when -latency is set. README.md gives the reasons.
@@ -102,6 +105,8 @@ func parseFlags(args []string) (o options, err error) {
 	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
 	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	multiple := flags.Float64("multiple", 5, "with -catalogue and without -keys, the size of a node's data as a multiple of its memory")
+	loadGroups := flags.String("loads", "third,two-thirds,ttl", "comma-separated open loops of -catalogue: at a third of the capacity, at two thirds, and in a bucket with a TTL")
+	beforeLoadGroups := flags.String("before-loads", "", "the same for the version of -before (default: as -loads)")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
@@ -130,6 +135,8 @@ func parseFlags(args []string) (o options, err error) {
 		o.keys = int(*multiple * (catalogueMemoryMiB << 20) / float64(max(o.size, 1)))
 	}
 
+	o.loadGroups = strings.Split(*loadGroups, ",")
+	o.beforeLoadGroups = strings.Split(cmp.Or(*beforeLoadGroups, *loadGroups), ",")
 	o.systems = strings.Split(*chosen, ",")
 	if o.before != "" {
 		o.systems = append(o.systems, hengeBefore)
@@ -176,8 +183,11 @@ func (o options) validate() error {
 		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
 	case modes > 1:
 		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded and -catalogue cannot be combined")
-	case o.catalogue && slices.ContainsFunc(o.systems, func(name string) bool { return name != hengeCommand && name != hengeBefore }):
-		return errors.New("-catalogue measures only Henge: leave out -systems, and choose its binaries with -henge and -before")
+	}
+	if o.catalogue {
+		if err := o.validateCatalogue(); err != nil {
+			return err
+		}
 	}
 
 	for _, name := range o.systems {

@@ -21,6 +21,8 @@ type nodeConfig struct {
 	Path   string `json:"path"`  // the system's binary; empty for a library
 	// Flags are extra arguments for the binary.
 	Flags []string `json:"flags,omitempty"`
+	// Procs, if set, is the binary's GOMAXPROCS.
+	Procs int `json:"procs,omitempty"`
 	// Dead is the index of the node that was killed. It is set when a fourth node is started to replace that node.
 	Dead int `json:"dead,omitempty"`
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -94,12 +96,23 @@ func (r medianRow) cells() []string {
 
 func formatMillis(micros float64) string { return fmt.Sprintf("%.2f", micros/1e3) }
 
+// describeMachine returns the number of cores, the platform and, on Linux, the name of the CPU.
+func describeMachine() string {
+	name := "an unknown CPU"
+	if info, err := os.ReadFile("/proc/cpuinfo"); err == nil {
+		if match := regexp.MustCompile(`model name\s*: (.+)`).FindSubmatch(info); match != nil {
+			name = string(match[1])
+		}
+	}
+	return fmt.Sprintf("%d cores (%s, %s/%s)", runtime.NumCPU(), name, runtime.GOOS, runtime.GOARCH)
+}
+
 // describeSetup returns the caption of the table.
 func (b *benchmark) describeSetup() string {
-	return fmt.Sprintf("Three nodes and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
+	return fmt.Sprintf("Three nodes and the load generator on one machine with %s, %d uniformly chosen keys, values of %d bytes, "+
 		"closed loop, %g s per workload after %g s of warm-up, medians of %s. CPU is per request; memory is the total of the three nodes. "+
 		"Latencies cover only the reads in a read-heavy workload, and all requests otherwise.",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, b.seconds, b.warmUp, b.describeRounds())
+		describeMachine(), b.keys, b.size, b.seconds, b.warmUp, b.describeRounds())
 }
 
 func (b *benchmark) describeRounds() string {
