@@ -76,6 +76,6 @@
 // # Tests
 //
 // expiry_test.go, renewal_test.go and lifetime_test.go check the rules of expiry. document_test.go and counter_test.go
-// check the merge, set_test.go which elements are equal, and duplicates_test.go and replaced_test.go the entries of
-// retried writes.
+// check the merge, set_test.go which elements are equal, removals_test.go which updates may miss a removal, and
+// duplicates_test.go and replaced_test.go the entries of retried writes.
 package document

@@ -319,8 +319,8 @@ func (s *lifetimeSearch) findsSeenEntries(st *lifetimeState, coordinator int, ki
 		return true
 	}
 
-	in := lifetimeInput{kind: kind, stored: own.actual, seen: st.clientRead.actual}
-	return s.findings.get(in, func() bool { return s.requestOf(in).findsSeenEntries(in.stored) })
+	in := lifetimeInput{kind: kind, stored: own.actual, seen: st.clientRead.actual, index: st.written, now: st.now}
+	return s.findings.get(in, func() bool { return s.requestOf(in).findsSeenEntries(in.stored, timeOfTick(in.now).UnixMilli()) })
 }
 
 // isMirrored reports whether a first write differs from another only by an exchange of nodes 1 and 2.

@@ -1,6 +1,7 @@
 package write
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -133,7 +134,7 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 		if err == nil {
 			read = causal.Join(read, more)
 		}
-		if !w.req.update.Replaces() || w.req.findsSeenEntries(read) {
+		if !w.req.update.Replaces() || w.req.findsSeenEntries(read, wp.ClusterTime.Time()) {
 			return read, nil
 		}
 		if err != nil {
@@ -158,13 +159,21 @@ const textReadAgain = "the causal context may cover a write that no reachable no
 
 // findsSeenEntries reports whether a document stores or has superseded every entry that the write's client has read. It
 // does not require the whole causal context, from which GC may have dropped actors since that read. The exception is an update
-// that reuses entries, which also needs the removals that its client has read, and those have no entry.
-func (req *writeRequest) findsSeenEntries(o *causal.Object) bool {
-	needed := req.clientContext.OfEntries()
-	if document.ReusesEntries(req.update, o) {
-		needed = req.clientContext.Context
+// whose result depends on the removals that its client has read, because those have no entry.
+func (req *writeRequest) findsSeenEntries(o *causal.Object, now int64) bool {
+	found := o.Seen().Context
+	switch {
+	case found.Includes(req.clientContext.Context):
+		return true
+	case !found.Includes(req.clientContext.OfEntries()):
+		return false
+	case o.HasRecord(req.opID): // an earlier attempt has applied the update
+		return true
 	}
-	return o.Seen().Context.Includes(needed)
+
+	live := o.Live(now)
+	conditionErr := cmp.Or(req.checkPreconditions(live), req.checkDocumentExpiry(o, live))
+	return conditionErr == nil && !document.DependsOnRemovals(req.update, o, req.clientContext, now)
 }
 
 // downMembers returns a request.ReplicaResult for each member that is down and may store versions of the key, for use in

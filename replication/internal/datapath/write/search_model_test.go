@@ -378,7 +378,7 @@ func (s *historySearch) store(h *history, a attempt, prior *causal.Object, visit
 		own := h.nodes[a.node]
 		for _, v := range h.views {
 			hasMajority := v.set.includes(floor[(a.node+1)%numNodes]) || v.set.includes(floor[(a.node+2)%numNodes])
-			hasSeenVersions := c.op != datapath.OpMerge || req.clientContext == nil || req.findsSeenEntries(v.object)
+			hasSeenVersions := c.op != datapath.OpMerge || req.clientContext == nil || req.findsSeenEntries(v.object, timeAt(h.clockTime()).UnixMilli())
 			if !h.canHave(v, own) || reads && !hasMajority || !hasSeenVersions {
 				continue
 			}
