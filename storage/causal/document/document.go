@@ -214,13 +214,16 @@ func sizeOf(siblings []causal.Sibling) int {
 	return size
 }
 
+// Show is Renderer.Show for the zero Renderer.
+func Show(live []causal.Sibling) ([]byte, error) { return Renderer{}.Show(live) }
+
 // Show renders live entries as the JSON object that a read returns, or nil if there are none.
-func Show(live []causal.Sibling) ([]byte, error) {
+func (r Renderer) Show(live []causal.Sibling) ([]byte, error) {
 	d, err := Of(live)
 	if err != nil {
 		return nil, err
 	}
-	return d.JSON(), nil
+	return d.root.appendJSON(nil, r), nil
 }
 
 // ErrInvalid means that an update is malformed or does not match the types in the document.

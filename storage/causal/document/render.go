@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -52,20 +53,26 @@ func typeOf(value []byte) valueType {
 	return typeScalar
 }
 
-// JSON renders the document as a read returns it, or nil if there are no entries.
+// Renderer converts entries to JSON. All nodes of a cluster must render a document identically, so a change to the result
+// needs a format level. The zero value renders as all releases do, which stored index entries rely on.
+type Renderer struct {
+	Level int // the cluster's format level
+}
+
+// JSON renders the document as the zero Renderer does, or returns nil if there are no entries.
 func (d *Document) JSON() []byte {
-	return d.root.appendJSON(nil)
+	return d.root.appendJSON(nil, Renderer{})
 }
 
 // appendJSON appends n's visible value to dst. It returns nil if n has none.
-func (n *node) appendJSON(dst []byte) []byte {
+func (n *node) appendJSON(dst []byte, r Renderer) []byte {
 	typ, _ := n.visibleType()
-	return n.appendAs(typ, dst)
+	return n.appendAs(typ, dst, r)
 }
 
 // appendAs is like appendJSON, but renders n as the given type. Concurrent writes can leave values of several types at
 // one path.
-func (n *node) appendAs(typ valueType, dst []byte) []byte {
+func (n *node) appendAs(typ valueType, dst []byte, r Renderer) []byte {
 	switch typ {
 	case typeNone:
 		return nil
@@ -74,7 +81,7 @@ func (n *node) appendAs(typ valueType, dst []byte) []byte {
 	case typeInteger:
 		return n.counterTotal().Append(dst, 10)
 	case typeArray:
-		return n.appendArray(dst)
+		return n.appendArray(dst, r)
 	case typeObject:
 	}
 	dst = append(dst, '{')
@@ -84,7 +91,7 @@ func (n *node) appendAs(typ valueType, dst []byte) []byte {
 			dst = append(dst, ',')
 		}
 		dst = append(appendQuoted(dst, sub.name), ':')
-		if visible := sub.appendJSON(dst); visible != nil {
+		if visible := sub.appendJSON(dst, r); visible != nil {
 			dst = visible
 		} else {
 			dst = dst[:before]
@@ -161,7 +168,7 @@ func (n *node) counterTotal() *big.Int {
 
 // appendArray appends an array of the register's elements, if it holds an array, followed by the remaining set members
 // in sorted order.
-func (n *node) appendArray(dst []byte) []byte {
+func (n *node) appendArray(dst []byte, r Renderer) []byte {
 	members := make(map[string][]byte) // by normalized value, the lowest of its spellings
 	for i := range n.entries {
 		if e := &n.entries[i]; e.ContentType == kindMember {
@@ -174,10 +181,15 @@ func (n *node) appendArray(dst []byte) []byte {
 	for i := 0; i < len(elements) && len(members) > 0; i++ {
 		delete(members, string(normalizeEscapes(elements[i])))
 	}
+
+	added := make([][]byte, 0, len(members))
 	for _, key := range slices.Sorted(maps.Keys(members)) {
-		elements = append(elements, members[key])
+		added = append(added, members[key])
 	}
-	return append(dst, joinArray(elements)...)
+	if r.Level >= formatlevel.SetValues {
+		added = withoutValues(added, elements)
+	}
+	return append(dst, joinArray(append(elements, added...))...)
 }
 
 // registerElements returns the elements of n's register, or nil if it does not hold an array.
@@ -223,28 +235,31 @@ func appendQuoted(dst []byte, name string) []byte {
 	return append(dst, bytes.TrimSuffix(b.Bytes(), []byte("\n"))...)
 }
 
+// Conflicts is Renderer.Conflicts for the zero Renderer.
+func Conflicts(live []causal.Sibling) ([]byte, error) { return Renderer{}.Conflicts(live) }
+
 // Conflicts returns a JSON object that maps the path of each concurrently written field to all its values. The first
 // value is the one that a read returns.
-func Conflicts(live []causal.Sibling) ([]byte, error) {
+func (r Renderer) Conflicts(live []causal.Sibling) ([]byte, error) {
 	d, err := Of(live)
 	if err != nil {
 		return nil, err
 	}
 	found := make(map[string][]json.RawMessage)
-	d.root.collectConflicts(found)
+	d.root.collectConflicts(found, r)
 	return json.Marshal(found)
 }
 
 // collectConflicts adds to the given map every path in the subtree at n that has concurrently written values.
-func (n *node) collectConflicts(found map[string][]json.RawMessage) {
+func (n *node) collectConflicts(found map[string][]json.RawMessage, renderer Renderer) {
 	for _, sub := range n.children {
-		sub.collectConflicts(found)
+		sub.collectConflicts(found, renderer)
 	}
 	visible, _ := n.visibleType()
 	if visible == typeNone {
 		return
 	}
-	values := []json.RawMessage{n.appendAs(visible, nil)}
+	values := []json.RawMessage{n.appendAs(visible, nil, renderer)}
 	addValue := func(value []byte) {
 		if !slices.ContainsFunc(values, func(v json.RawMessage) bool { return equalJSON(v, value) }) {
 			values = append(values, value)
@@ -267,7 +282,7 @@ func (n *node) collectConflicts(found map[string][]json.RawMessage) {
 	}
 	for s := typeInteger; s <= typeObject; s++ {
 		if s != visible && n.hasMergeable(s) {
-			addValue(n.appendAs(s, nil))
+			addValue(n.appendAs(s, nil, renderer))
 		}
 	}
 	if len(values) > 1 {

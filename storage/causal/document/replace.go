@@ -101,7 +101,7 @@ func (n *node) replaceObject(seen *node, object []byte, w *Writer) {
 		value := fields[name]
 		sub := n.child(name)
 		had := cmp.Or(seen.find(name), &node{})
-		if equalJSON(had.appendJSON(nil), value) || typeOf(value) == typeInteger && sub.hasUnseenCounter(w) {
+		if equalJSON(had.appendJSON(nil, w.Renderer), value) || typeOf(value) == typeInteger && sub.hasUnseenCounter(w) {
 			continue
 		}
 		if typeOf(value) == typeObject {

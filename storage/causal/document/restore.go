@@ -173,7 +173,7 @@ func (n *node) reuseUnchanged(stored *node, w *Writer) {
 		return
 	}
 	hasUnseen := slices.ContainsFunc(stored.entries, func(e entry) bool { return !w.mayReplace(&e) })
-	if hasUnseen || !bytes.Equal(n.appendJSON(nil), stored.appendJSON(nil)) {
+	if hasUnseen || !bytes.Equal(n.appendJSON(nil, w.Renderer), stored.appendJSON(nil, w.Renderer)) {
 		return
 	}
 

@@ -5,11 +5,12 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // This file compares the elements of a set by their values, because encoders differ in how they escape strings, order
-// fields and spell numbers. Only writes may use it: all releases must render a stored document identically, so
-// node.appendArray ignores only escapes.
+// fields and spell numbers. An add or remove replaces the equal members. An add cannot replace an element of a
+// register, whose duplicate would then restore the other elements, so a read omits the member instead.
 
 // jsonSet is a set of JSON values.
 type jsonSet struct {
@@ -34,6 +35,30 @@ func (s *jsonSet) index(value []byte) int {
 }
 
 func (s *jsonSet) has(value []byte) bool { return s.index(value) >= 0 }
+
+// withoutValues deletes the members that equal one of the elements. Those that differ only in escapes must be gone already.
+func withoutValues(members, elements [][]byte) [][]byte {
+	if len(elements) == 0 || !slices.ContainsFunc(members, hasSpellings) {
+		return members
+	}
+
+	// A jsonSet of the elements would take several times as long, because it compacts and stores each.
+	var encoder canonicalEncoder
+	missing := make(map[string]bool, len(members))
+	for _, member := range members {
+		missing[string(encoder.encode(member))] = true
+	}
+	for _, element := range elements {
+		delete(missing, string(encoder.encode(element)))
+	}
+	return slices.DeleteFunc(members, func(member []byte) bool { return !missing[string(encoder.encode(member))] })
+}
+
+// hasSpellings reports whether equalJSON can tell a value from an equal one. Among strings, it tells only the line and
+// paragraph separators of Unicode from their escapes.
+func hasSpellings(value []byte) bool {
+	return value[0] != '"' || strings.ContainsAny(unquote(value), "\u2028\u2029")
+}
 
 const (
 	// endOfScalar ends a string or number in a canonical form. It does not occur in UTF-8.

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // elementsOf returns the elements of the array in the field s.
@@ -85,8 +86,53 @@ func TestSet_ConcurrentSpellings(t *testing.T) {
 	}
 
 	r := mergeConcurrent(t, `{"s":[1]}`, `{"add":{"s":[1.0]}}`, `{"remove":{"s":[1]}}`)
-	if got := r.readJSON(t); got != `{"s":[1]}` {
+	if got := r.readJSON(t); got != `{"s":[1.0]}` {
 		t.Errorf("an addition and a concurrent removal left %s", got)
+	}
+}
+
+// Whatever each of two coordinators stores, an add creates the same entries on both, so a removal on one drops its duplicate.
+func TestSet_AddIgnoresStoredSpellings(t *testing.T) {
+	starts := []string{`{}`, `{"set":{"s":[]}}`, `{"set":{"s":[4]}}`, `{"set":{"s":[4.0,5.0]}}`, `{"add":{"s":[4.0]}}`, `{"add":{"s":[5e0]}}`}
+	for _, add := range []string{`[4]`, `[4.0]`, `[4,5]`, `[4.0,4,4e0]`} {
+		var first []string
+		for _, start := range starts {
+			r := newReplica(1)
+			r.writeWithOp(t, 1, start)
+			r.writeWithOp(t, 2, `{"add":{"s":`+add+`}}`)
+
+			var created []string
+			for _, s := range r.o.Siblings {
+				if s.Op == (causal.OpID{1: 2}) {
+					created = append(created, s.ContentType+string(s.Value))
+				}
+			}
+			if first == nil {
+				first = created
+			}
+			if len(created) == 0 || !slices.Equal(created, first) {
+				t.Errorf("after %s, the add of %s creates %q, want %q", start, add, created, first)
+			}
+		}
+	}
+}
+
+// A read omits a member that a put's array has in another spelling. A put or restore of what was read then keeps the entries.
+func TestSet_OmittedMemberIsUnchanged(t *testing.T) {
+	const shown = `{"s":[4.0]}`
+	r := newReplica(1)
+	must(t, r.put(shown), r.update(t, `{"add":{"s":[4]}}`))
+	before := r.o.Siblings
+	hasSameDot := func(s, t causal.Sibling) bool { return s.Dot == t.Dot }
+
+	must(t, r.put(shown), r.update(t, `{"restore":{"document":`+shown+`}}`))
+	if got := r.readJSON(t); got != shown || !slices.EqualFunc(r.o.Siblings, before, hasSameDot) {
+		t.Errorf("the document is %s with the entries %v, want %s with %v", got, r.o.Siblings, shown, before)
+	}
+
+	// Indexes and older releases show both.
+	if got, err := Show(r.o.Live(0)); err != nil || string(got) != `{"s":[4.0,4]}` {
+		t.Errorf("the zero Renderer returns %s, %v", got, err)
 	}
 }
 
@@ -255,6 +301,24 @@ func BenchmarkSet_Add(b *testing.B) {
 					for b.Loop() {
 						r.o = stored
 						must(b, r.update(b, update))
+					}
+				})
+			}
+		}
+	}
+}
+
+// BenchmarkSet_Show reads an array of a put after one add, with and without the comparison of values.
+func BenchmarkSet_Show(b *testing.B) {
+	for name, format := range map[string]string{"strings": `"product-#"`, "objects": `{"sku":"product-#","size":"L","price":4.5}`} {
+		for _, size := range []int{100, 9000} {
+			r := newReplica(1)
+			must(b, r.put(`{"s":[`+repeatJSON(size, format)+`]}`), r.update(b, `{"add":{"s":[`+format+`]}}`))
+			for _, renderer := range []Renderer{{}, currentRenderer} {
+				b.Run(fmt.Sprint(name, "/", size, "/level_", renderer.Level), func(b *testing.B) {
+					for b.Loop() {
+						_, err := renderer.Show(r.o.Siblings)
+						must(b, err)
 					}
 				})
 			}

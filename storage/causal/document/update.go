@@ -10,7 +10,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -147,6 +146,8 @@ type Writer struct {
 	RewritesBefore causal.Stamp
 	// Grace is how long expired entries are kept, in case another replica has renewed them.
 	Grace time.Duration
+	// Renderer must be that of reads, so that a put recognizes the fields that its client has left unchanged.
+	Renderer Renderer
 
 	documentExpiry *int64         // nil unless the write sets or removes the expiry of a document that expires as a whole
 	stored         *causal.Object // the object that is being edited
@@ -322,7 +323,8 @@ func (n *node) writeValue(w *Writer, value []byte) {
 	}
 }
 
-// addMembers adds values to the set at n.
+// addMembers adds values to the set at n. Its entries must depend only on the update, even if the register has an element in
+// another spelling, because the marker of a removed entry matches only a duplicate with the same bytes.
 func (n *node) addMembers(w *Writer, members []json.RawMessage) error {
 	if typ, _ := n.visibleType(); typ != typeArray && typ != typeNone {
 		return fmt.Errorf("%w: add %q: found %s, want an array", ErrInvalid, n.path, n.describeValue(typ))
@@ -330,34 +332,12 @@ func (n *node) addMembers(w *Writer, members []json.RawMessage) error {
 	added := newJSONSet(members)
 	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && e.ContentType == kindMember && added.has(e.json) })
 
-	// A read shows a member beside an equal element of the register unless they are spelled alike. The member is needed
-	// all the same, so that the addition wins against a concurrent removal.
-	spellings := make(map[int][]byte)
-	if slices.ContainsFunc(members, hasSpellings) {
-		for _, element := range n.registerElements() {
-			if i := added.index(element); i >= 0 {
-				spellings[i] = element
-			}
-		}
-	}
-
 	for i, value := range members {
-		value = compactJSON(value)
-		if added.index(value) != i {
-			continue
+		if value = compactJSON(value); added.index(value) == i {
+			w.addEntry(n, kindMember, value)
 		}
-		if spelling := spellings[i]; spelling != nil && !equalJSON(spelling, value) {
-			value = spelling
-		}
-		w.addEntry(n, kindMember, value)
 	}
 	return nil
-}
-
-// hasSpellings reports whether a read can show a value twice. It ignores the escapes of a string, except that it tells the
-// line and paragraph separators of Unicode from their escapes.
-func hasSpellings(value json.RawMessage) bool {
-	return value[0] != '"' || strings.ContainsAny(unquote(value), "\u2028\u2029")
 }
 
 // removeMembers removes values from the set at n, and from an array that was written as a register.

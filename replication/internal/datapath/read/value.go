@@ -28,7 +28,7 @@ func (rp *Path) ToValue(state *ring.State, bucket ring.Bucket, key storage.Key, 
 		return value, nil
 	}
 	if bucket.Policy == ring.PolicyMerge {
-		rendered, err := renderDocument(o, live)
+		rendered, err := renderDocument(state, o, live)
 		value.ETag = ETagOf(live)
 		value.Siblings = []request.Sibling{rendered}
 		return value, err
@@ -86,7 +86,7 @@ func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage
 
 	listed := lastDocument(o, live)
 	if len(listed) < len(live) {
-		if value.Siblings[0], err = renderDocument(o, listed); err != nil {
+		if value.Siblings[0], err = renderDocument(state, o, listed); err != nil {
 			return value, err
 		}
 		value.Siblings[0].ID = value.ETag // conditions are evaluated on what a get returns
@@ -158,8 +158,8 @@ func ETagOf(live []causal.Sibling) string {
 }
 
 // renderDocument merges the live entries of a document into the single value that a read returns.
-func renderDocument(o *causal.Object, live []causal.Sibling) (request.Sibling, error) {
-	data, err := document.Show(live)
+func renderDocument(state *ring.State, o *causal.Object, live []causal.Sibling) (request.Sibling, error) {
+	data, err := document.Renderer{Level: state.Format}.Show(live)
 	if err != nil {
 		return request.Sibling{}, fmt.Errorf("%w: %w", request.ErrCorrupt, err)
 	}
@@ -174,14 +174,14 @@ func renderDocument(o *causal.Object, live []causal.Sibling) (request.Sibling, e
 }
 
 // renderConflicts replaces the document in value with the list of its conflicting fields.
-func renderConflicts(value *request.Value, bucket ring.Bucket, live []causal.Sibling) error {
+func renderConflicts(value *request.Value, state *ring.State, bucket ring.Bucket, live []causal.Sibling) error {
 	if bucket.Policy != ring.PolicyMerge {
 		return fmt.Errorf("%w: conflicts can be read only in a merge bucket, and bucket %q %s", request.ErrBadParam, bucket.Name, datapath.DescribePolicy(bucket))
 	}
 	if len(live) == 0 {
 		return nil
 	}
-	data, err := document.Conflicts(live)
+	data, err := document.Renderer{Level: state.Format}.Conflicts(live)
 	if err != nil {
 		return fmt.Errorf("%w: %w", request.ErrCorrupt, err)
 	}
