@@ -2,10 +2,12 @@ package changefeed_test
 
 import (
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -181,20 +183,43 @@ func TestFeed_LateRecordOutlivesItsMember(t *testing.T) {
 	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
 		_, p := c.CreateLoggedKey(t, ring.PolicyLWW)
 		time.Sleep(time.Minute)
-		leaving, late := p[0], p[0].Store.Clock.Now()
-		leaving.Store.Changes.NoteLateRecord(late)
-
-		must.Get(p[1].Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
-			return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: leaving.Self, Going: ring.Leaves})
-		}))(t)
-		time.Sleep(10 * time.Minute)
-
-		for _, n := range p[1:] {
-			if got := n.Store.Changes.LastLateRecord(); got < late || n.Agent.ClusterState().IsMember(leaving.Self) {
-				t.Errorf("%s knows of late records up to %v, want %v and the member removed", n.Host, got, late)
-			}
-		}
+		removeWithLateRecord(t, p[0], p[1:])
 	})
+}
+
+// They also learn of it if the layout change begins and ends during a scan of garbage collection.
+func TestFeed_LateRecordOutlivesScan(t *testing.T) {
+	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		for i := range 40 {
+			must.Get(p[0].Put(t.Context(), key.Bucket, strconv.Itoa(i), []byte("v"), request.WriteOptions{TTL: 24 * time.Hour}))(t)
+		}
+
+		// A pause keeps the first scan from ending, as throttling does for a large bucket.
+		for _, n := range p {
+			n.Work.Governor.Pause(background.GarbageCollection)
+		}
+		time.Sleep(11 * time.Minute)
+		removeWithLateRecord(t, p[0], p[1:])
+	})
+}
+
+// removeWithLateRecord gives a member a late record, removes that member, and checks that the others know of the record.
+func removeWithLateRecord(t *testing.T, leaving *nodetest.Node, others []*nodetest.Node) {
+	t.Helper()
+	late := leaving.Store.Clock.Now()
+	leaving.Store.Changes.NoteLateRecord(late)
+
+	must.Get(others[0].Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
+		return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: leaving.Self, Going: ring.Leaves})
+	}))(t)
+	time.Sleep(10 * time.Minute)
+
+	for _, n := range others {
+		if got := n.Store.Changes.LastLateRecord(); got < late || n.Agent.ClusterState().IsMember(leaving.Self) {
+			t.Errorf("%s knows of late records up to %v, want %v and the member removed", n.Host, got, late)
+		}
+	}
 }
 
 // A node that is receiving or giving up a key's partition still reads the key from a majority. Its feeds would otherwise

@@ -41,7 +41,7 @@ func (gc *Collector) reportedWatermark() causal.Stamp {
 //
 // Until it succeeds, the store assumes that a key may have been collected at any time, so a failure is only retried.
 func (gc *Collector) inheritWatermark(state *ring.State) {
-	hasChangeLog := slices.ContainsFunc(state.Buckets, func(b ring.Bucket) bool { return b.Changes != 0 })
+	hasChangeLog := state != nil && slices.ContainsFunc(state.Buckets, func(b ring.Bucket) bool { return b.Changes != 0 })
 	if !hasChangeLog || !state.IsMember(gc.opts.Self) {
 		return
 	}
