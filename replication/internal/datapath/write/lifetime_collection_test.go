@@ -121,8 +121,7 @@ func (s *lifetimeSearch) selectTask(o *causal.Object, now time.Time, usage keyUs
 	// The product waits for more obsolete actors than a scope has.
 	if usage == keyInUse {
 		task, isDue = s.criteriaAt(now).TrimTask(o)
-		if s.trimsOnlyActors {
-			isDue = false
+		if s.trimsOnlyActors && !isDue { // a document with old counters gets a full trim
 			for _, actor := range statespace.Actors() {
 				task.Coordinators = append(task.Coordinators, causal.Actor(actor))
 			}
