@@ -10,8 +10,9 @@ import (
 
 // This file decides which items of a batch are sent again, when and where. It performs no I/O and reads no clock.
 
-// outagePollInterval limits the lifetime of writes whose replicas are unavailable. A resend must wait for that lifetime to end,
-// so without a limit, a batch would stay idle after an outage for up to three times as long as that had lasted.
+// outagePollInterval limits the lifetime of items whose replicas are unavailable. A failover, and the resend of a write, must
+// wait for that lifetime to end, so without a limit, a batch would stay idle after an outage for up to three times as long
+// as that had lasted.
 const outagePollInterval = 2 * time.Second
 
 // batchRound is one request of a batch, with its results.
@@ -43,7 +44,8 @@ type resend struct {
 	changesNode bool          // it goes to another replica of its first key, instead of to the node that has responded
 	minLifetime time.Duration // the least time that its attempts get to reach a replica
 
-	// isPoll is set once the backoff has reached outagePollInterval. Only the call's deadline limits the number of such resends.
+	// isPoll is set once the backoff of writes has reached outagePollInterval. Only the call's deadline limits the number of
+	// such resends.
 	isPoll bool
 }
 
@@ -79,9 +81,9 @@ func nextResend(r *batchRound) resend {
 	// Expiries and overload alone show a slow node, for which the lifetime keeps growing.
 	next.changesNode = r.mayBeCutOff(next.part)
 	isOutage := next.isRetry && next.changesNode
-	if hasWrite && isOutage && next.minLifetime >= outagePollInterval {
+	if isOutage && next.minLifetime >= outagePollInterval {
 		next.minLifetime = outagePollInterval
-		next.isPoll = true
+		next.isPoll = hasWrite
 	}
 	return next
 }

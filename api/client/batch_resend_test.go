@@ -100,9 +100,9 @@ func TestNextResend(t *testing.T) {
 			items: puts, errs: []error{expired, expired}, minLifetime: time.Second,
 			want: resend{part: []int{0, 1}, changesNode: true, minLifetime: 4 * time.Second},
 		},
-		"gets do not poll": {
+		"gets have the same limit, but do not poll": {
 			items: gets, errs: []error{noQuorum, nil}, triedAll: true, minLifetime: time.Second,
-			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, changesNode: true, minLifetime: 4 * time.Second},
+			want: resend{part: []int{0}, isRetry: true, delay: hedgeDelay, changesNode: true, minLifetime: outagePollInterval},
 		},
 	} {
 		topo := &topology{}

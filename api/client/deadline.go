@@ -62,8 +62,8 @@ func (r *clockReading) ageAt(now time.Duration) time.Duration {
 	return age
 }
 
-// learnTime records the cluster time from a response header that has just arrived, and the latency of its attempt.
-func (c *Client) learnTime(n *node, o *operation, began time.Duration, header http.Header) {
+// learnTime records the cluster time from a response header that has just arrived.
+func (c *Client) learnTime(n *node, header http.Header) {
 	values := header[wire.Time]
 	if len(values) != 1 {
 		return
@@ -76,10 +76,6 @@ func (c *Client) learnTime(n *node, o *operation, began time.Duration, header ht
 	now := c.now()
 	n.clock.set(millis, now)
 	c.clock.set(millis, now)
-	if o.class() == classWrite {
-		sample := int64(now - began)
-		n.writeLatency.Store((3*cmp.Or(n.writeLatency.Load(), sample) + sample) / 4)
-	}
 }
 
 // attemptParams are the parts of a request that differ between its attempts.
@@ -106,7 +102,7 @@ func (p attemptParams) addHeaders(o *operation, add func(name, value string)) {
 // newAttempt returns the state of an attempt that is about to be sent to n.
 func (cl *call) newAttempt(n *node) attemptState {
 	now := cl.c.now()
-	t := attemptState{node: n, attemptParams: attemptParams{
+	t := attemptState{node: n, maxSample: cl.maxSample(), attemptParams: attemptParams{
 		began: now, left: cl.timeLeft(), isRetry: cl.op.isRetry || cl.mayHaveWritten(),
 		sendsDeadline: cl.op.writesKeys() && cl.c.maxAttempts > 1,
 	}}

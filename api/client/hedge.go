@@ -143,6 +143,7 @@ type attemptProgress struct {
 	sends         atomic.Int32  // how often the request header has been written
 	lastRead      atomic.Int64  // when part of a large request or of the response was last transferred; 0 if never
 	upload        atomic.Int32  // how far a large request body has got
+	uploadLatency time.Duration // until the header of a successful response to such a request; read only after the attempt
 	awaitsSlot    atomic.Bool   // see Client.sendHTTP; it stays set if the wait fails
 	slots         chan struct{} // in which the attempt holds a slot, or nil; used only by its goroutine
 	io.ReadCloser               // response body

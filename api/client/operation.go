@@ -52,7 +52,8 @@ type operation struct {
 	responder *node           // the node that has served a batch, stream or administrative call; set by Client.do
 	stream    *streamResponse // receives the response, if that is read line by line
 
-	window *sendWindow // in which the latest response arrived, or nil; set by Client.do
+	window   *sendWindow   // in which the latest response arrived, or nil; set by Client.do
+	accepted *attemptState // the attempt of a batch that has the results of its items, if window is set
 }
 
 // writesKeys reports whether the operation is a write of a key or a batch.
@@ -189,9 +190,9 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params att
 		return nil, err
 	}
 
-	c.learnTime(n, o, params.began, response.Header)
+	c.learnTime(n, response.Header)
 	if progress.upload.Load() == uploadComplete && response.StatusCode < http.StatusMultipleChoices {
-		c.recordUpload(len(o.body.bytes), c.now()-params.began)
+		progress.uploadLatency = max(c.now()-params.began, 1)
 	}
 	response.Body = progress.trackBody(response.Body)
 	body, err := readBody(response)

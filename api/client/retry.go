@@ -61,6 +61,8 @@ type attemptState struct {
 	id        attemptID
 	node      *node
 	lifetime  time.Duration
+	maxSample time.Duration // see call.maxSample
+	latency   time.Duration // of its response; set by call.recordLoad
 	progress  *attemptProgress
 	err       error
 	done      bool
@@ -136,7 +138,7 @@ func (cl *call) tryInline(ctx context.Context, n *node, x *frameCall) *reply {
 	}
 	x.finish(true)
 	cl.recordLoad(&cl.attempts[0])
-	cl.c.learnTime(n, cl.op, cl.attempts[0].began, r.header)
+	cl.c.learnTime(n, r.header)
 	n.recordResponse(cl.c.now() - cl.attempts[0].began)
 	return r
 }
@@ -353,6 +355,9 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	if hasExpired {
 		cl.op.minLifetime = max(cl.op.minLifetime, lifetimeGrowth*t.lifetime)
 	}
+	if hasExpired && t.deadline == 0 { // it has only fetched the cluster time, and so had no lifetime
+		cl.op.minLifetime = max(cl.op.minLifetime, t.latency*3/2)
+	}
 
 	// An attempt that has expired after its hedge was sent is no failure of its node, which may have just resumed.
 	switch {
@@ -362,9 +367,9 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		cl.recordRejection(p)
 	}
 	cl.updateHealth(t.node, p)
+	cl.c.checkIfCutOff(t.node, p)
 
 	if p.Retryable {
-		cl.c.checkIfCutOff(t.node, p)
 		return nil, false, nil
 	}
 

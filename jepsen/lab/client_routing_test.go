@@ -24,11 +24,12 @@ import (
 
 var strictWrite = henge.WriteOptions{Strict: henge.On}
 
-// newRoutingClient returns a Go client that has the layout of the first node.
-func newRoutingClient(t *testing.T, l *lab.Lab) (c *client.Client, closeClient func()) {
+// newRoutingClient returns a Go client that has the layout of the first node, and also knows the given URLs.
+func newRoutingClient(t *testing.T, l *lab.Lab, otherURLs ...string) (c *client.Client, closeClient func()) {
 	host := l.Net.Host("shop")
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }}
-	c = must.Get(client.New(client.Options{URLs: []string{l.Node("n1").URL()}, HTTP: &http.Client{Transport: transport}}))(t)
+	urls := append([]string{l.Node("n1").URL()}, otherURLs...)
+	c = must.Get(client.New(client.Options{URLs: urls, HTTP: &http.Client{Transport: transport}}))(t)
 
 	// The first response makes the client fetch the layout.
 	must.Get(c.Buckets(t.Context()))(t)
