@@ -45,7 +45,7 @@ type Client struct {
 	callCount   atomic.Uint32 // call counter for round-robin node selection
 	refreshing  atomic.Bool   // a topology refresh is in flight
 	lastRefresh atomic.Int64  // when the last topology refresh started, as returned by Client.now
-	sawFailure  atomic.Bool   // a node has failed since the last refresh
+	sawFailure  atomic.Bool   // see refreshAfterFailure; cleared by each refresh
 
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -14,7 +14,7 @@
 //
 // After the first response, the client fetches the cluster layout and from then on sends each request directly to a
 // replica of its key, which saves a hop. It avoids a node that is silent or cut off from its peers until that passes a
-// health check in the background.
+// health check in the background. It fetches the layout again if a node fails, or cannot reach the replicas of a key.
 //
 // A client is bound to the cluster of the first node in Options.URLs that responds. Nodes of other clusters reject its
 // requests.

@@ -166,10 +166,13 @@ func (c *Client) checkAvoidedNodes() {
 	}
 }
 
-// checkIfCutOff starts a health check of a node whose error shows that it has not reached other nodes.
+// checkIfCutOff starts a health check of a node whose error shows that it has not reached other nodes. It also
+// refreshes the topology, because only that shows whether the key has moved to a node that the client can reach.
 func (c *Client) checkIfCutOff(n *node, err error) {
 	if errors.Is(err, request.ErrQuorum) || errors.Is(err, request.ErrNoReplica) || errors.Is(err, request.ErrTimeout) {
 		c.startCheck(n)
+		c.sawFailure.Store(true)
+		c.maybeRefresh()
 	}
 }
 

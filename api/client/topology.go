@@ -41,9 +41,11 @@ func (v *topology) replicasOf(bucket, key string) []*node {
 }
 
 const (
-	// refreshInterval is the maximum age of the topology. A stale topology only costs requests an extra hop.
+	// refreshInterval is the maximum age of the topology. While the nodes reach each other, a stale topology only costs
+	// requests an extra hop.
 	refreshInterval = 30 * time.Second
-	// refreshAfterFailure replaces refreshInterval after a node has failed, because its address may have changed.
+	// refreshAfterFailure replaces refreshInterval after a node has failed, because its address may have changed, or has
+	// not reached a key's replicas.
 	refreshAfterFailure = time.Second
 	refreshTimeout      = 5 * time.Second
 )

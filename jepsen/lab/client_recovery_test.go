@@ -2,6 +2,8 @@ package lab_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -151,5 +153,50 @@ func TestClient_BatchLeavesUnreadyNode(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The client finds a key that has moved since it fetched the layout, although the other nodes cannot reach the new replica.
+func TestClient_FindsMovedReplica(t *testing.T) {
+	calls := map[string]clientCall{
+		"get": func(ctx context.Context, b *client.Bucket, key string) error {
+			_, err := b.Get(ctx, key, henge.ReadOptions{})
+			return err
+		},
+		"delete": func(ctx context.Context, b *client.Bucket, key string) error {
+			_, err := b.Delete(ctx, key, henge.WriteOptions{})
+			return err
+		},
+		"batch of gets": batchGet,
+	}
+
+	for name, call := range calls {
+		t.Run(name, func(t *testing.T) {
+			lab.Test(t, lab.Options{Nodes: 5, Spares: 1, Replicas: 1, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+				c, closeClient := newRoutingClient(t, l)
+				defer closeClient()
+
+				must.Do(t, l.Do(t.Context(), lab.Step{Do: lab.ChangeMembers, Joining: []string{"n6"}}))
+				time.Sleep(time.Millisecond) // until the lab's operator has begun
+				must.Do(t, l.AwaitStableLayout(t.Context()))
+
+				seed := l.Node("n1").Process()
+				var key string
+				for i := 0; key == "" || must.Get(seed.Explain(t.Context(), "default", key))(t).Preference[0].Name != "n6"; i++ {
+					key = fmt.Sprint("key-", i)
+				}
+				must.Get(seed.Bucket("default").Put(t.Context(), key, nil, strictWrite))(t)
+				l.Net.Split(l.Names()[:5], l.Names()[5:])
+				time.Sleep(5 * time.Second)
+
+				// The first call may fail, but makes the client fetch the layout.
+				err := call(t.Context(), c.Bucket("default"), key)
+				if errors.Is(err, henge.ErrNoReplica) {
+					time.Sleep(50 * time.Millisecond) // the first backoff of kv.Retry
+					err = call(t.Context(), c.Bucket("default"), key)
+				}
+				must.Do(t, err)
+			})
+		})
 	}
 }
