@@ -9,7 +9,7 @@ import (
 )
 
 // A coordinator can have every entry that an update's client has read, and yet lack a removal that the client has read,
-// because a removal has no entry. It then stores entries that will disappear when that removal arrives, and cannot tell which:
+// because a removal has no entry. It then stores entries that will disappear when that removal arrives. These can be
 // any but those that the client's context lists. An update may proceed only if it keeps this invariant:
 //
 //	Whichever of the unlisted entries have been removed, the update succeeds and creates the same entries.

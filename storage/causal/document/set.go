@@ -54,8 +54,8 @@ func withoutValues(members, elements [][]byte) [][]byte {
 	return slices.DeleteFunc(members, func(member []byte) bool { return !missing[string(encoder.encode(member))] })
 }
 
-// hasSpellings reports whether equalJSON can tell a value from an equal one. Among strings, it tells only the line and
-// paragraph separators of Unicode from their escapes.
+// hasSpellings reports whether equalJSON can distinguish a value from an equal one. Among strings, it distinguishes only the
+// line and paragraph separators of Unicode from their escapes.
 func hasSpellings(value []byte) bool {
 	return value[0] != '"' || strings.ContainsAny(unquote(value), "\u2028\u2029")
 }
