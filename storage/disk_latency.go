@@ -12,9 +12,9 @@ func (s *Store) CurrentDiskReads(period time.Duration) (average, oldest time.Dur
 	return s.engine.fs.CurrentReads(period)
 }
 
-// PastDiskReads returns the mean and the longest duration of the reads that have missed the store's caches in about the last
-// period, which can be one to ten seconds. Both are zero if no read has ended in that time.
-func (s *Store) PastDiskReads(period time.Duration) (mean, slowest time.Duration) {
+// PastDiskReads returns the total, the mean and the longest duration of the reads that have missed the store's caches in about
+// the last period, which can be one to ten seconds. All are zero if no read has ended in that time.
+func (s *Store) PastDiskReads(period time.Duration) (total, mean, slowest time.Duration) {
 	return s.engine.fs.PastReads(period)
 }
 

@@ -64,8 +64,16 @@ func getAtRate(t *testing.T, l *lab.Lab, perSecond int, d time.Duration) error {
 // have none, and a few misses take three times as long as most.
 func TestSlowReads_EqualPageCaches(t *testing.T) {
 	must.SkipUnlessLong(t)
+
+	// At the higher rate, a node often has enough misses to judge its disk by the last two seconds.
+	for perSecond, duration := range map[int]time.Duration{15: 5 * time.Minute, 240: time.Minute} {
+		t.Run(fmt.Sprint(perSecond, " gets per second"), func(t *testing.T) { checkEqualPageCaches(t, perSecond, duration) })
+	}
+}
+
+func checkEqualPageCaches(t *testing.T, perSecond int, duration time.Duration) {
 	withPageCaches(t, 100*time.Millisecond, func(t *testing.T, l *lab.Lab, disks []*readDelayDisk) {
-		must.Do(t, getAtRate(t, l, 15, 5*time.Minute))
+		must.Do(t, getAtRate(t, l, perSecond, duration))
 
 		for i, disk := range disks {
 			if misses := disk.delayed.Load(); misses < 100 {
@@ -91,7 +99,7 @@ func TestSlowReads_OneSlowerDisk(t *testing.T) {
 		delays func() time.Duration
 		within time.Duration
 	}{
-		"all reads":          {5 * ms, always(20 * ms), 15 * time.Second},
+		"all reads":          {5 * ms, always(20 * ms), steadyDelay - time.Second},
 		"only misses":        {5 * ms, missOneInTen(7, 200*ms), 15 * time.Second},
 		"among slow misses":  {100 * ms, always(150 * ms), 15 * time.Second},
 		"stuck":              {5 * ms, always(3 * time.Second), 500 * ms},

@@ -118,7 +118,7 @@ func (m *DiskMonitor) latency() diskLatency {
 		syncs = storage.CommitLatency{}
 	}
 	reads, oldestRead := opts.Store.CurrentDiskReads(diskInterval)
-	longMean, slowestRead := opts.Store.PastDiskReads(longReadPeriod)
+	_, longMean, slowestRead := opts.Store.PastDiskReads(longReadPeriod)
 
 	l := diskLatency{
 		isInUse: isSyncing || reads > 0 || oldestRead > 0,
@@ -128,8 +128,11 @@ func (m *DiskMonitor) latency() diskLatency {
 		l.inFlight = syncs.InFlight
 	}
 	if reads > 0 && opts.Clock.Now().Sub(m.started) >= warmUpPeriod {
-		shortMean, _ := opts.Store.PastDiskReads(shortReadPeriod)
+		shortTotal, shortMean, shortSlowest := opts.Store.PastDiskReads(shortReadPeriod)
 		reads = min(2*shortMean, longMean)
+		if shortTotal >= minSlowReads*shortSlowest {
+			reads = shortMean
+		}
 		l.mean = max(l.mean, reads)
 		l.steady = max(l.steady, readsPerLookup*reads)
 	}
@@ -266,7 +269,7 @@ func (m *DiskMonitor) HandleProbe(ctx context.Context, req *rpc.Request) ([]byte
 	}
 
 	// A node whose disk has stalled must not wait until this one has forgotten a slow period of its own.
-	if mean, _ := store.PastDiskReads(longReadPeriod); limit <= maxElevatedLimit && mean > limit {
+	if _, mean, _ := store.PastDiskReads(longReadPeriod); limit <= maxElevatedLimit && mean > limit {
 		return nil, fmt.Errorf("probe disk: the reads of the last %v have taken more than %v on average", longReadPeriod, limit)
 	}
 	return nil, m.probeOwnDisk(ctx, limit)

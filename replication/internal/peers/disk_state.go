@@ -66,6 +66,9 @@ const (
 	// soon as the others had forgotten it.
 	longReadPeriod  = 10 * time.Second
 	shortReadPeriod = 2 * time.Second
+	// The mean over shortReadPeriod suffices if the reads in that period add up to minSlowReads times the slowest one, which
+	// a few misses cannot do. Otherwise a node's updates would queue up for seven seconds while the long mean rose.
+	minSlowReads = 10
 	// warmUpPeriod is how long after its start a node accepts elevated reads, because it is filling its caches while the
 	// others serve from theirs. A rolling restart would otherwise make each node step aside in turn.
 	warmUpPeriod = 5 * time.Minute

@@ -32,7 +32,7 @@ func (w *latencyWindow) add(took time.Duration, now time.Time) {
 }
 
 // summarize covers the slots that began within the period, and returns zeros if there are none.
-func (w *latencyWindow) summarize(period time.Duration, now time.Time) (mean, slowest time.Duration) {
+func (w *latencyWindow) summarize(period time.Duration, now time.Time) (total, mean, slowest time.Duration) {
 	var sum latencySlot
 	for _, slot := range w.slots {
 		if now.Sub(slot.began).Abs() < period {
@@ -41,11 +41,11 @@ func (w *latencyWindow) summarize(period time.Duration, now time.Time) (mean, sl
 			slowest = max(slowest, slot.slowest)
 		}
 	}
-	return sum.total / time.Duration(max(sum.count, 1)), slowest
+	return sum.total, sum.total / time.Duration(max(sum.count, 1)), slowest
 }
 
-// PastReads returns the mean and the highest latency of the sstable reads that have ended in about the last period.
-func (d *ErrorFS) PastReads(period time.Duration) (mean, slowest time.Duration) {
+// PastReads returns the total, the mean and the highest latency of the sstable reads that have ended in about the last period.
+func (d *ErrorFS) PastReads(period time.Duration) (total, mean, slowest time.Duration) {
 	now := d.clock.Now()
 	d.recentReads.mu.Lock()
 	defer d.recentReads.mu.Unlock()

@@ -18,7 +18,7 @@ func TestLatencyWindow_ForgetsByTime(t *testing.T) {
 	}
 	expect := func(when string, period, low, high time.Duration) {
 		t.Helper()
-		if mean, slowest := w.summarize(period, now); mean < low || mean > high || (slowest == slow) != (low > 0) {
+		if _, mean, slowest := w.summarize(period, now); mean < low || mean > high || (slowest == slow) != (low > 0) {
 			t.Errorf("%s: over %v, the mean is %v and the slowest %v; want a mean of %v to %v", when, period, mean, slowest, low, high)
 		}
 	}
@@ -30,6 +30,9 @@ func TestLatencyWindow_ForgetsByTime(t *testing.T) {
 
 	run(8*time.Second, 10, slow)
 	expect("after ten slow seconds", windowLength, slow, slow)
+	if total, _, _ := w.summarize(windowLength, now); total < 90*slow || total > 100*slow {
+		t.Errorf("after ten slow seconds: the total is %v, want that of 90 to 100 operations", total)
+	}
 
 	now = now.Add(windowLength)
 	expect("when idle", windowLength, 0, 0)
