@@ -239,9 +239,17 @@ func TestBackup_NodesDownUnderLoad(t *testing.T) {
 		must.Do(t, log.err)
 		wantContains(t, log.notices, "warning: n4 is down", "may be missing")
 
-		must.Do(t, c.members[3].Close())
-		if err := tryBackup(t, c, dir, o).err; !errors.Is(err, request.ErrQuorum) {
-			t.Errorf("two nodes down: got %v, want a quorum error", err)
+		// The second node fails only once the backup has chosen to be incremental.
+		writer.Go(func() {
+			time.Sleep(time.Second)
+			if err := c.members[3].Close(); err != nil {
+				t.Error(err)
+			}
+		})
+		for _, when := range []string{"during the backup", "before the backup"} {
+			if err := tryBackup(t, c, dir, o).err; !errors.Is(err, request.ErrQuorum) {
+				t.Errorf("a second node has failed %s: got %v, want a quorum error", when, err)
+			}
 		}
 	})
 }
