@@ -12,8 +12,9 @@ import (
 // node before its attempt's lifetime has ended. An estimate lasts until the next response, so it must not include the
 // time that earlier calls have spent waiting for an outage to end. Two rules ensure that:
 //
-//  1. A response that reports a fault or an expiry is no sample. It has measured a stall, or the time for which the node was
-//     allowed to wait, which a higher estimate would extend.
+//  1. A response that reports a fault is no sample. It has measured the time for which the node was allowed to wait, which a
+//     higher estimate would extend. An expiry is one, because a call on a link that has become slow may get nothing else.
+//     It does not lower the upload rate, which would take many calls to recover from a stall.
 //  2. A sample counts for at most what maxSample returned when its attempt was sent. A stall ends with slow successes, but
 //     all their attempts were sent before it ended, so together they raise an estimate by only one step.
 
@@ -39,13 +40,17 @@ func reportsFault(err error) bool {
 	return !isDefinite(err) && !mayBeLoad || errors.Is(err, request.ErrNoReplica)
 }
 
-// recordLatency updates the estimates from the response to an attempt of o. The caller has checked rule 1.
+// recordLatency updates the estimates of latency from the response to an attempt of o. The caller has checked rule 1.
 func (c *Client) recordLatency(o *operation, t *attemptState) {
 	sample := int64(min(t.latency, t.maxSample))
 	o.window.latency.Store((sample + o.window.latency.Load()) / 2)
 	if o.class() == classWrite {
 		t.node.writeLatency.Store((3*cmp.Or(t.node.writeLatency.Load(), sample) + sample) / 4)
 	}
+}
+
+// recordUploadLatency is like recordLatency, but updates the upload rate.
+func (c *Client) recordUploadLatency(o *operation, t *attemptState) {
 	if o.isLarge() && t.progress.uploadLatency > 0 {
 		c.recordUpload(len(o.body.bytes), min(t.progress.uploadLatency, t.maxSample))
 	}

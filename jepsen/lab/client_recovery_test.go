@@ -200,3 +200,39 @@ func TestClient_FindsMovedReplica(t *testing.T) {
 		})
 	}
 }
+
+// A client whose link becomes slow soon needs one attempt for a call again, although all its attempts expire at first.
+func TestClient_AdaptsToSlowLink(t *testing.T) {
+	const callsToAdapt = 5
+	for name, tc := range map[string]struct {
+		send          clientCall
+		bitsPerSecond int64
+		want          time.Duration // a little more than one transfer
+	}{
+		"put":         {putOfSize(10 << 10), 50e3, 2 * time.Second},
+		"large batch": {batchPutOfSize(500 << 10), 2e6, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+				c, closeClient := newRoutingClient(t, l)
+				defer closeClient()
+				call := func() error { return tc.send(t.Context(), c.Bucket("default"), "key") }
+				for range 10 {
+					must.Do(t, call())
+				}
+
+				for _, node := range l.Names() {
+					l.Net.SetBandwidth("shop", node, tc.bitsPerSecond)
+				}
+				for range callsToAdapt {
+					t.Logf("while adapting: %v", call())
+				}
+
+				began := time.Now()
+				if err := call(); err != nil || time.Since(began) > tc.want {
+					t.Errorf("on the slow link, the call returned %v after %v of virtual time", err, time.Since(began))
+				}
+			})
+		})
+	}
+}
