@@ -117,6 +117,7 @@ type cartsDrill struct {
 
 	// While isOutage is set, the Services may still list a dead pod, so requests through them may fail.
 	isOutage atomic.Bool
+	dials    atomic.Int32
 
 	mu       sync.Mutex
 	keys     int      // the number of keys that the client has tried to write
@@ -182,13 +183,12 @@ func (d *cartsDrill) install() {
 		d.token = strings.TrimSpace(d.shell(hengeThroughTunnel + "token create drill --bucket orders --can read,write"))
 	})
 
-	// Each request has a new connection, so that the Service chooses a pod for it. An attempt to connect to a dead pod
-	// must not hold up the load for long.
+	// Each request has a new connection, so that the Service chooses a pod for it.
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(d.shell("henge ca --secret-file secret")))
 	d.http = &http.Client{Timeout: time.Minute, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+		DialContext:       d.dialFromNewPort,
 		TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: "localhost"},
 	}}
 
@@ -197,6 +197,17 @@ func (d *cartsDrill) install() {
 	addressOf := func(service string) string { return d.kubectl("get", service, "--output=jsonpath={.spec.clusterIP}") }
 	d.services = frontend{"http://" + addressOf("service/carts"), "https://" + addressOf("service/carts-api") + ":7420"}
 	await(d.t, "the Services have endpoints", func() error { return d.writePair(d.services) })
+}
+
+// dialFromNewPort uses each source port once. A connection whose pod has died leaves a NAT entry for minutes, which would
+// send a later connection from the same port to that pod's address.
+func (d *cartsDrill) dialFromNewPort(ctx context.Context, network, address string) (net.Conn, error) {
+	const firstPort, ports = 12_000, 20_000 // above those of the control plane, and below the ephemeral ones
+	dialer := net.Dialer{
+		Timeout:   5 * time.Second, // so that a dead pod does not hold up the load for long
+		LocalAddr: &net.TCPAddr{Port: firstPort + int(d.dials.Add(1))%ports},
+	}
+	return dialer.DialContext(ctx, network, address)
 }
 
 const hengeThroughTunnel = "HENGE_PINNED=true HENGE_URL=https://127.0.0.1:7420 HENGE_SECRET_FILE=secret henge "

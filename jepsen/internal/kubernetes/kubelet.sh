@@ -55,9 +55,6 @@ machine() {
   mount --bind lib /var/lib && mount --bind log /var/log && mount --make-rshared /
   ip address replace "10.88.0.1$1/24" dev eth0 && ip link set eth0 up && ip route replace default via 10.88.0.1
 
-  # An unanswered connection to a dead pod leaves a NAT entry, which would send a later one from the same port there too.
-  echo 5 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_syn_sent
-
   # The kubelet exits unless it reads these values, so files take the place of the kernel's read-only settings.
   for setting in vm/{overcommit_memory=1,panic_on_oom=0} kernel/{panic=10,panic_on_oops=1,keys/root_max{keys=1000000,bytes=25000000}}; do
     echo "${setting#*=}" >"/run/${setting##*/}" && mount --bind "/run/${setting##*/}" "/proc/sys/${setting%=*}"
