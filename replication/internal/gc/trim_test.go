@@ -118,7 +118,7 @@ func TestTrim_BusyCounter(t *testing.T) {
 				c.expectAtMost(t, 8, 2)
 				c.third.ExpectValues(t, c.key, fmt.Sprintf(`{"n":%d}`, 60+calls))
 				if r := c.leader.Work.GC.Report(); r.TrimFolds != 1 {
-					t.Errorf("%d folds were counted, want 1", r.TrimFolds)
+					t.Errorf("%d folds were counted, want 1; the report is %+v", r.TrimFolds, r)
 				}
 			})
 		})
@@ -139,7 +139,7 @@ func TestTrim_CounterWithSeveralCoordinators(t *testing.T) {
 
 		c.third.ExpectValues(t, c.key, fmt.Sprintf(`{"n":%d}`, 60+calls))
 		if r := c.leader.Work.GC.Report(); r.TrimFolds != 1 {
-			t.Errorf("%d folds were counted, want 1", r.TrimFolds)
+			t.Errorf("%d folds were counted, want 1; the report is %+v", r.TrimFolds, r)
 		}
 	})
 }
