@@ -13,8 +13,8 @@ import (
 // time that earlier calls have spent waiting for an outage to end. Two rules ensure that:
 //
 //  1. A response that reports a fault is no sample. It has measured the time for which the node was allowed to wait, which a
-//     higher estimate would extend. An expiry is one, because a call on a link that has become slow may get nothing else.
-//     It does not lower the upload rate, which would take many calls to recover from a stall.
+//     higher estimate would extend. An expiry does count, because a call on a link that has become slow may get nothing
+//     else. It does not lower the upload rate, which would take many calls to recover from a stall.
 //  2. A sample counts for at most what maxSample returned when its attempt was sent. A stall ends with slow successes, but
 //     all their attempts were sent before it ended, so together they raise an estimate by only one step.
 
