@@ -287,15 +287,17 @@ func (e *Endpoint) Close() error {
 	}
 	e.mu.Unlock()
 
+	// Close the connections before canceling their handlers, or a caller could get a handler's cancellation as its response.
+	for _, fc := range conns {
+		fc.closeWithError(ErrClosed)
+	}
 	e.cancel()
+
 	var errs []error
 	for _, l := range listeners {
 		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, fmt.Errorf("close listener: %w", err))
 		}
-	}
-	for _, fc := range conns {
-		fc.closeWithError(ErrClosed)
 	}
 	slices.SortFunc(clients, func(a, b *peerClient) int { return cmp.Compare(a.to.ID, b.to.ID) })
 	for _, client := range clients {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/rpc/memnet"
 )
 
@@ -270,9 +271,19 @@ func TestClose_FailsPendingCalls(t *testing.T) {
 	})
 }
 
+// slowListener lets all other goroutines run while it is being closed.
+type slowListener struct{ net.Listener }
+
+func (l slowListener) Close() error {
+	time.Sleep(time.Millisecond)
+	return l.Listener.Close()
+}
+
+// A caller sees a broken connection, and never the cancellation of its handler.
 func TestClose_StopsHandlersAndHandshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, a, b := newPair(t)
+		b.Serve(slowListener{must.Get(n.Host("b").Listen("b:2"))(t)})
 		replies := make(chan Reply, 1)
 		a.sendAsync(t.Context(), b.target(), Call{Method: methodHang}, 0, replies)
 		if _, err := n.Host("idle").Dial(t.Context(), "b:1"); err != nil {
