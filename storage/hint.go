@@ -253,6 +253,12 @@ func (hs *Hints) Holds(p ring.Partition) (bool, error) {
 	return hs.partitions.enterAndHasKeys(sectionHint, p)
 }
 
+// Writes returns how many writes have stored, changed or deleted a hint in partition p since Open. A write is counted
+// after it has become visible, and before it releases its key lock. The store must have installed a cluster state.
+func (hs *Hints) Writes(p ring.Partition) uint64 {
+	return hs.partitions.layout.Load().hintWrites[p].Load()
+}
+
 // rebuildCounts recomputes the hint counts from disk. It opens the iterator and resets the counts while it holds all
 // key locks, so each concurrent write is counted exactly once. Hints in and after a corrupt block are left out until it
 // has been repaired.

@@ -16,9 +16,9 @@
 //
 //  1. Prepare. Every replica confirms, after an fsync (protocol rule R2), that its object of each candidate has the
 //     leader's digest. All participants exchange epochs with the leader.
-//  2. Raise. Every participant persists a new, higher raised epoch. It then confirms that it has no hints
-//     for the partition, no objects of it unless it is a replica, and has not accepted a later
-//     cluster state.
+//  2. Raise. Every participant persists a new, higher raised epoch. It confirms that from before the raise until after
+//     it, it had no hints for the partition, and no objects of it unless it is a replica. It also confirms that it has
+//     not accepted a later cluster state. A participant declines if it has already adopted the epoch from a write.
 //  3. Commit. Every participant persists that epoch as committed, unless it has restarted or raised a
 //     higher one since step 2.
 //  4. Recheck. If a candidate's task needs it (Task.NeedsRecheck), the replicas are compared again, as in step 1.
@@ -174,7 +174,7 @@
 //
 // # Tests
 //
-// round_test.go and epoch_checks_test.go check the steps of a round. trim_test.go, contexts_test.go and lifetimes_test.go
-// run trims, folds and expiry on whole nodes, and lifetime_search_test.go in package write checks the decisions of task.go in
-// every short schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
+// round_test.go, handoff_race_test.go and epoch_checks_test.go check the steps of a round. trim_test.go, contexts_test.go and
+// lifetimes_test.go run trims, folds and expiry on whole nodes, and lifetime_search_test.go in package write checks the
+// decisions of task.go in every short schedule. Package jepsen/internal/aging checks that nothing grows over many rollouts.
 package gc

@@ -26,6 +26,7 @@ type testMember struct {
 	*testcluster.Node
 	*Collector
 	undecided   bool
+	afterRaise  func()       // if set, it runs between the raise of the epochs and the checks that follow it
 	clockOffset atomic.Int64 // in milliseconds
 }
 
@@ -68,8 +69,15 @@ func (m *testMember) HistoryCutoff() time.Time {
 	return time.UnixMilli(m.Time()).Add(-causal.HistoryWindow)
 }
 
-func (m *testMember) Time() int64                             { return time.Now().UnixMilli() + m.clockOffset.Load() }
-func (m *testMember) Undecided(context.Context) (bool, error) { return m.undecided, nil }
+func (m *testMember) Time() int64 { return time.Now().UnixMilli() + m.clockOffset.Load() }
+
+func (m *testMember) Undecided(context.Context) (bool, error) {
+	if m.afterRaise != nil {
+		m.afterRaise()
+	}
+	return m.undecided, nil
+}
+
 func (m *testMember) ReconcileEpochs(context.Context, ring.Partition, storage.Epochs) error {
 	return nil
 }
