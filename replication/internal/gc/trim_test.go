@@ -39,6 +39,10 @@ func (c keyCluster) addRetiredActors(t *testing.T, count int) {
 	c.storeEverywhere(t, &grown)
 }
 
+// retryAbortedRound makes the leader repeat an aborted round without its usual pause. A round is aborted if a write brings
+// its epoch to a replica before the leader's request does. A trim that has failed its comparison is not due again so soon.
+func (c keyCluster) retryAbortedRound() { c.leader.Work.GC.Kick() }
+
 // collectDuring calls write without a pause, from before a GC round until well after it, and returns the number of calls.
 func (c keyCluster) collectDuring(t *testing.T, write func(call int)) (calls int) {
 	t.Helper()
@@ -50,7 +54,11 @@ func (c keyCluster) collectDuring(t *testing.T, write func(call int)) (calls int
 
 	writeFor(50 * time.Millisecond)
 	go c.SetOneSecondGrace(t)
-	writeFor(400 * time.Millisecond)
+	for range 3 {
+		writeFor(100 * time.Millisecond)
+		c.retryAbortedRound()
+	}
+	writeFor(100 * time.Millisecond)
 	nodetest.Settle()
 	return calls
 }
@@ -125,7 +133,7 @@ func TestTrim_BusyCounter(t *testing.T) {
 	}
 }
 
-// A counter is folded in its first round although the busiest of its coordinators keeps evicting the others' operations.
+// A counter is folded by its first complete round although the busiest of its coordinators keeps evicting the others' operations.
 func TestTrim_CounterWithSeveralCoordinators(t *testing.T) {
 	bucket := withQuorumsOfOne(fieldsBucket)
 	bucket.Coordinator = ring.CoordinatorNearest
@@ -171,6 +179,9 @@ func TestTrim_OverwrittenThroughSeveralCoordinators(t *testing.T) {
 					for range 15 * len(writers) {
 						put(call)
 						call++
+						if call%(6*len(writers)) == 0 {
+							c.retryAbortedRound()
+						}
 					}
 				}
 				c.expectAtMost(t, 3, 3)
