@@ -60,6 +60,28 @@ func getAtRate(t *testing.T, l *lab.Lab, perSecond int, d time.Duration) error {
 	return errors.Join(errs...)
 }
 
+// No node steps aside if all disks are slow for the same second, although the others look fast again when it asks them.
+func TestSlowReads_SharedSlowdown(t *testing.T) {
+	must.SkipUnlessLong(t)
+	withPageCaches(t, 0, func(t *testing.T, l *lab.Lab, disks []*readDelayDisk) {
+		getFor := func(d, readDelay time.Duration) {
+			for _, disk := range disks {
+				disk.setDelays(func() time.Duration { return readDelay })
+			}
+			must.Do(t, getAtRate(t, l, 240, d))
+		}
+
+		for range 2 {
+			getFor(11*time.Second, 0)
+			getFor(time.Second, 30*time.Millisecond)
+			getFor(3*time.Second, 0)
+		}
+		if count := countStepsAside(t, l); count != 0 {
+			t.Errorf("nodes have stepped aside %v times", count)
+		}
+	})
+}
+
 // Nodes with equal disks do not step aside in turn, although each sometimes has several misses in a row while the others
 // have none, and a few misses take three times as long as most.
 func TestSlowReads_EqualPageCaches(t *testing.T) {

@@ -269,8 +269,11 @@ func (m *DiskMonitor) HandleProbe(ctx context.Context, req *rpc.Request) ([]byte
 	}
 
 	// A node whose disk has stalled must not wait until this one has forgotten a slow period of its own.
-	if _, mean, _ := store.PastDiskReads(longReadPeriod); limit <= maxElevatedLimit && mean > limit {
-		return nil, fmt.Errorf("probe disk: the reads of the last %v have taken more than %v on average", longReadPeriod, limit)
+	// Any other caller may have judged its disk by either period, so both must be faster here.
+	for _, period := range []time.Duration{shortReadPeriod, longReadPeriod} {
+		if _, mean, _ := store.PastDiskReads(period); limit <= maxElevatedLimit && mean > limit {
+			return nil, fmt.Errorf("probe disk: the reads of the last %v have taken more than %v on average", period, limit)
+		}
 	}
 	return nil, m.probeOwnDisk(ctx, limit)
 }
