@@ -47,6 +47,13 @@ func TestRound_HandoffDuringRaiseResurrectsNothing(t *testing.T) {
 			k.other.storeObject(t, k, deletedValue, true)
 			k.other.afterRaise = handOff
 		},
+		"hint that arrives after the prepare step": func(t *testing.T, c *testCluster, k placedKey, handOff func()) {
+			c.beforeRaise(k.other, func(causal.Epoch) error {
+				k.other.storeObject(t, k, deletedValue, true)
+				return nil
+			})
+			k.other.afterRaise = handOff
+		},
 		"leftover object": func(t *testing.T, _ *testCluster, k placedKey, handOff func()) {
 			k.other.storeObject(t, k, deletedValue, false)
 			k.other.afterRaise = handOff
@@ -108,5 +115,23 @@ func TestRound_HandoffDuringRaiseResurrectsNothing(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The check before the raise needs no disk read, which would let the writes of faster members overtake the raise.
+func TestRound_PrepareChecksForLeftovers(t *testing.T) {
+	c := newCluster(t)
+	k := c.defaultKey()
+	k.storeOnReplicas(t, tombstoneObject(1))
+
+	var cleanAt any
+	c.beforeRaise(k.other, func(causal.Epoch) error {
+		cleanAt, _ = k.other.cleanAt.Load(k.partition)
+		return nil
+	})
+	must.Do(t, k.replicas[0].runPass())
+
+	if want := (leftoverVersion{state: k.other.ClusterState().Version}); cleanAt != want {
+		t.Errorf("the prepare step has cached %+v, want %+v", cleanAt, want)
 	}
 }
