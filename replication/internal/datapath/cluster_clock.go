@@ -31,6 +31,9 @@ func NewClusterClock(c clock.Clock, monitor *skew.Monitor) *ClusterClock {
 // skewed node would hide values that the others still return, and would reject every forwarded write as late.
 func (t *ClusterClock) Now() time.Time { return t.skew.Now() }
 
+// Read returns the cluster time in the form that can be compared with a Deadline.
+func (t *ClusterClock) Read() skew.Reading { return t.skew.Read() }
+
 // Time returns the cluster time in Unix milliseconds.
 func (t *ClusterClock) Time() int64 { return t.Now().UnixMilli() }
 
@@ -76,20 +79,19 @@ func (t *ClusterClock) NewDeadline(ctx context.Context, timeout time.Duration, a
 				request.ErrNotReady, paused.Round(time.Millisecond))
 		}
 	}
-	return Deadline{t.Now().Add(timeout), t.skew.Jumps()}, nil
+
+	now := t.Read()
+	return Deadline{now.Time.Add(timeout), now.Jumps}, nil
 }
 
-// DeadlineTimestamp converts a write's deadline to a timestamp in cluster time, the median of the members' wall clocks.
-// It corrects for any jumps of that time since the deadline was set, so that they neither shorten nor extend the
-// write's timeout.
-func (t *ClusterClock) DeadlineTimestamp(d Deadline) causal.Stamp {
-	return causal.StampOf(d.at.Add(t.skew.Jumps() - d.jumps))
+// Timestamp converts the deadline to a timestamp that can be compared with now. It corrects for any jumps of the cluster
+// time since the deadline was set, so that they neither shorten nor extend the write's timeout.
+func (d Deadline) Timestamp(now skew.Reading) causal.Stamp {
+	return causal.StampOf(d.at.Add(now.Jumps - d.jumps))
 }
 
-// StepBackSince returns how far the cluster time has jumped back since d was set.
-func (t *ClusterClock) StepBackSince(d Deadline) time.Duration {
-	return max(0, d.jumps-t.skew.Jumps())
-}
+// StepBack returns how far the cluster time has jumped back between the setting of the deadline and now.
+func (d Deadline) StepBack(now skew.Reading) time.Duration { return max(0, d.jumps-now.Jumps) }
 
 // ExpiryOf returns the expiry of a put's value in Unix milliseconds, or 0 for none. The node that receives the request
 // computes it once, so that forwarding and retries do not shift it.

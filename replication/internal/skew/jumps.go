@@ -47,7 +47,7 @@ func (t *jumpTracker) observe(now time.Time, clusterOffset time.Duration) time.D
 }
 
 // RecentJump returns how far the cluster time has jumped ahead in the last minute or two, or since this node started.
-// Unlike Jumps, it includes steps of the local clock, and ignores backward ones.
+// Unlike Reading.Jumps, it includes steps of the local clock, and ignores backward ones.
 func (m *Monitor) RecentJump() time.Duration {
 	now := m.opts.Clock.Now()
 	return m.recentJumps.observe(now, m.ClusterOffset(now))

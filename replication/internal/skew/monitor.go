@@ -54,12 +54,11 @@ type Monitor struct {
 	lastRound    time.Time     // when the last probe round started
 	loggedSkewed []ring.NodeID // the nodes whose clocks were last logged as skewed
 
-	cluster atomic.Pointer[clusterOffset] // offset of the members' median clock from ours; nil until a peer's clock is known
-	jumps   atomic.Int64                  // the result of Jumps, in nanoseconds
+	cluster atomic.Pointer[clusterOffset] // offset of the members' median clock from ours; never nil
 
 	recentJumps jumpTracker
 
-	updateMu sync.Mutex // serializes updates of the fields cluster and jumps
+	updateMu sync.Mutex // serializes updates of the field cluster
 
 	mu      sync.Mutex // guards samples
 	samples map[ring.NodeID]clockSample
@@ -75,13 +74,24 @@ type clockSample struct {
 // clusterOffset is how far the median wall clock was ahead of ours at a given time.
 type clusterOffset struct {
 	offset time.Duration
-	at     time.Time
+	at     time.Time     // zero if no peer's clock is known
 	slept  time.Duration // this machine's total suspend time when the offset was computed, if known
+	jumps  time.Duration // Reading.Jumps, which must change atomically with the offset
+}
+
+// Reading is a reading of the cluster time, the median of the members' wall clocks.
+type Reading struct {
+	Time time.Time
+
+	// Jumps is the net amount by which Time has jumped because peers' clocks were measured again. Such a jump is not
+	// elapsed time, so callers shift a pending deadline by the change in this value.
+	Jumps time.Duration
 }
 
 // NewMonitor returns a Monitor. Call Start to begin probing.
 func NewMonitor(opts Options) *Monitor {
 	m := &Monitor{opts: opts, samples: make(map[ring.NodeID]clockSample), recentJumps: jumpTracker{started: opts.Clock.Now()}}
+	m.cluster.Store(&clusterOffset{})
 	m.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "clocks", Clock: opts.Clock, Logger: opts.Logger, WakeOn: background.NodeUp | background.StateChanged,
 		Work: func(background.Event) (time.Duration, error) {
@@ -172,23 +182,20 @@ func (m *Monitor) probePeer(id ring.NodeID) {
 	m.updateClusterTime() // update the median clock now, because the probes of other peers may be slow
 }
 
-// updateClusterTime recomputes how far the median of the members' clocks is from ours, and adds the change to the total
-// that Jumps returns.
+// updateClusterTime recomputes how far the median of the members' clocks is from ours, and adds the change to
+// Reading.Jumps.
 func (m *Monitor) updateClusterTime() {
 	m.updateMu.Lock()
 	defer m.updateMu.Unlock()
-	now := m.opts.Clock.Now()
-	before, _ := m.currentOffset(now)
-	m.cluster.Store(m.medianOffset(now))
-	after, _ := m.currentOffset(now)
-	m.jumps.Add(int64(after - before))
-	m.recentJumps.observe(now, after)
-}
 
-// Jumps returns the net amount by which cluster time (the median of the members' wall clocks) has jumped because peers'
-// clocks were measured again. Such a jump is not elapsed time, so callers shift a pending deadline by the change in
-// this value.
-func (m *Monitor) Jumps() time.Duration { return time.Duration(m.jumps.Load()) }
+	now := m.opts.Clock.Now()
+	previous, next := m.cluster.Load(), m.medianOffset(now)
+	before, _ := m.offsetAt(previous, now)
+	next.jumps = previous.jumps + next.offset - before
+
+	m.cluster.Store(next)
+	m.recentJumps.observe(now, next.offset)
+}
 
 // estimateOffset returns how far a peer's clock is ahead of ours, given a reading of the peer's clock and the duration
 // and end of the round trip that fetched it. An offset within the measurement error counts as 0, because
@@ -226,20 +233,26 @@ func (m *Monitor) Ahead() time.Duration {
 //
 // Cluster time is deliberately not monotonic. If a fast clock made a value expire early, the value reappears once that
 // clock is corrected or outvoted. A hybrid logical clock would stay ahead, even across restarts.
-func (m *Monitor) ClusterOffset(now time.Time) time.Duration {
-	offset, outdated := m.currentOffset(now)
+func (m *Monitor) ClusterOffset(now time.Time) time.Duration { return m.readAt(now).Time.Sub(now) }
+
+// Read returns the current cluster time. A deadline must be compared with a single Reading, because the time can jump
+// between two.
+func (m *Monitor) Read() Reading { return m.readAt(m.opts.Clock.Now()) }
+
+// readAt converts a reading of the local clock. If that clock has stepped, it triggers a measurement of the peers' clocks.
+func (m *Monitor) readAt(now time.Time) Reading {
+	c := m.cluster.Load()
+	offset, outdated := m.offsetAt(c, now)
 	if outdated {
 		m.Kick()
 	}
-	return offset
+	return Reading{Time: now.Add(offset), Jumps: c.jumps}
 }
 
-// currentOffset returns how far the median of the members' clocks is ahead of ours. The second result is true if the
-// local wall clock has stepped since that offset was computed. Unlike ClusterOffset, currentOffset never triggers a new
-// measurement of the peers' clocks.
-func (m *Monitor) currentOffset(now time.Time) (offset time.Duration, outdated bool) {
-	c := m.cluster.Load()
-	if c == nil {
+// offsetAt returns how far the median of the members' clocks is ahead of ours according to c. The second result is true
+// if the local wall clock has stepped since c was computed.
+func (m *Monitor) offsetAt(c *clusterOffset, now time.Time) (offset time.Duration, outdated bool) {
+	if c.at.IsZero() {
 		return 0, false // no peer's clock has been measured yet, so use the local clock as is
 	}
 	step, certain := m.stepSince(c.at, c.slept, now)
@@ -254,10 +267,7 @@ func (m *Monitor) currentOffset(now time.Time) (offset time.Duration, outdated b
 }
 
 // Now returns the current cluster time, the median of the members' wall clocks.
-func (m *Monitor) Now() time.Time {
-	now := m.opts.Clock.Now()
-	return now.Add(m.ClusterOffset(now))
-}
+func (m *Monitor) Now() time.Time { return m.Read().Time }
 
 // wallClockDrift returns how much further the wall clock advanced between two readings than the monotonic clock did.
 func wallClockDrift(from, to time.Time) time.Duration {
@@ -280,9 +290,9 @@ func (m *Monitor) stepSince(at time.Time, slept time.Duration, now time.Time) (s
 // daemons slew a clock by less than this within sampleTTL.
 const maxSlew = 100 * time.Millisecond
 
-// medianOffset computes how far the median of the members' wall clocks is ahead of ours, or returns nil if no peer's
-// clock is known. Measurements taken before a step of the local clock are corrected for the step, or ignored if it may
-// have been a suspend.
+// medianOffset computes how far the median of the members' wall clocks is ahead of ours, or returns the zero value if no
+// peer's clock is known. Measurements taken before a step of the local clock are corrected for the step, or ignored if
+// it may have been a suspend.
 func (m *Monitor) medianOffset(now time.Time) *clusterOffset {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -301,12 +311,12 @@ func (m *Monitor) medianOffset(now time.Time) *clusterOffset {
 		}
 	}
 	if len(offsets) == 1 {
-		return nil
+		return &clusterOffset{}
 	}
 
 	slices.Sort(offsets)
 	slept, _ := clock.Slept(m.opts.Clock)
-	return &clusterOffset{offsets[(len(offsets)-1)/2], now, slept}
+	return &clusterOffset{offset: offsets[(len(offsets)-1)/2], at: now, slept: slept}
 }
 
 // ErrSkewed is returned when a node's clock is too skewed for it to coordinate writes.

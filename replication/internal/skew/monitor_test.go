@@ -3,6 +3,7 @@ package skew
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -186,6 +187,36 @@ func TestMonitor_ForgetsFormerMembers(t *testing.T) {
 		synctest.Wait()
 		if got := m.ClusterOffset(time.Now()); got != 5*time.Second {
 			t.Errorf("cluster offset = %v, want 5s", got)
+		}
+	})
+}
+
+// A reading never has a jump in its time but not in its Jumps, or the reverse. A write would otherwise miss its deadline
+// at once, or outlive it.
+func TestMonitor_ReadDuringJumps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMonitor(Options{Clock: clock.System{}})
+		now := time.Now() // virtual time does not advance
+
+		// The peers' clocks alternate between an hour ahead and correct, and end up ahead.
+		var isDone atomic.Bool
+		go func() {
+			defer isDone.Store(true)
+			for i := range 100_000 {
+				sample := clockSample{at: now, offset: time.Duration(i%2) * time.Hour}
+				m.samples[1], m.samples[2] = sample, sample
+				m.updateClusterTime()
+			}
+		}()
+
+		mismatches := 0
+		for !isDone.Load() {
+			if r := m.Read(); r.Time.Sub(now) != r.Jumps {
+				mismatches++
+			}
+		}
+		if jumps := m.Read().Jumps; mismatches > 0 || jumps != time.Hour {
+			t.Errorf("%d readings were inconsistent, and the net jump is %v; want 0 and 1h", mismatches, jumps)
 		}
 	})
 }

@@ -79,11 +79,12 @@ func (f *round) markSent(call *fanout.Call) {
 func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) causal.Stamp {
 	d := f.Dispatcher
 	limited := f.times.limitedTag
+	now := d.ClusterTime.Read()
 	return f.times.chooseDeadline(copyTiming{
 		tag:            call.Tag,
-		started:        d.ClusterTime.Now().Add(call.Started.Sub(d.Clock.Now())),
+		started:        now.Time.Add(call.Started.Sub(d.Clock.Now())),
 		lifetime:       lifetime,
-		clientDeadline: min(d.ClusterTime.DeadlineTimestamp(f.write.Deadline()), f.write.AttemptDeadline()),
+		clientDeadline: min(f.write.Deadline().Timestamp(now), f.write.AttemptDeadline()),
 		isLast:         !f.candidates.hasNext(),
 		hasMissedLimit: limited != 0 && f.Calls[limited].State == quorum.Failed,
 	})

@@ -97,7 +97,7 @@ func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 	nodetest.RunAtEachLevel(t, 3, func(t *testing.T, c *nodetest.Cluster) {
 		n, began := c.Nodes[0], time.Now()
 		w := must.Get(n.Writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
-		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.ClusterTime.Now().Add(nodetest.BaseReplicaTimeout)), 0: n.ClusterTime.DeadlineTimestamp(w.Deadline())} {
+		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.ClusterTime.Now().Add(nodetest.BaseReplicaTimeout)), 0: w.Deadline().Timestamp(n.ClusterTime.Read())} {
 			f := n.Router.NewRound(t.Context(), &w.Route, make([]ring.NodeID, left), forward.Candidate{}, message.Forward{}, nil)
 			f.SetWrite(w)
 			call := &fanout.Call{Started: began}

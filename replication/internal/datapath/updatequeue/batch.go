@@ -141,9 +141,10 @@ func (b *updateBatch) commitResult(ctx context.Context, batch *write.Operation) 
 	}
 
 	// The value must not be stored after any of its clients has given up.
+	now := wp.ClusterTime.Read()
 	deadline := batch.Deadline()
 	for _, u := range b.updates {
-		if wp.ClusterTime.DeadlineTimestamp(u.deadline) < wp.ClusterTime.DeadlineTimestamp(deadline) {
+		if u.deadline.Timestamp(now) < deadline.Timestamp(now) {
 			deadline = u.deadline
 		}
 	}

@@ -172,13 +172,12 @@ func (qs *Queues) drain(key storage.Key, q *updateQueue) {
 // nextBatch removes the finished and expired updates from a queue, and returns up to limit of the others. It deletes a
 // queue that has become empty.
 func (qs *Queues) nextBatch(key storage.Key, q *updateQueue, limit int) []*queuedUpdate {
-	clusterTime := qs.writes.ClusterTime
-	now := clusterTime.Now()
+	now := qs.writes.ClusterTime.Read()
 
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q.updates = slices.DeleteFunc(q.updates, func(u *queuedUpdate) bool {
-		hasExpired := u.ctx.Err() != nil || now.After(clusterTime.DeadlineTimestamp(u.deadline).Time())
+		hasExpired := u.ctx.Err() != nil || now.Time.After(u.deadline.Timestamp(now).Time())
 		if hasExpired && !u.isDone {
 			u.finish(request.Receipt{}, write.ErrDeadlinePassed)
 		}
