@@ -178,7 +178,7 @@ func (c *Coordinator) finishWrite(ctx, writeCtx context.Context, w *write.Operat
 	case err == nil:
 		err = c.writes.AwaitOtherCopies(writeCtx, w)
 	case errors.Is(err, request.ErrTimeout) && !errors.Is(err, request.ErrQuorum): // a coordinator does not tell deadlines apart
-		err = cmp.Or(w.CheckAttempt(c.Now()), err)
+		err = cmp.Or(w.CheckAttempt(c.clusterTime.Read()), err)
 	}
 
 	err = w.ClientError(ctx, err)

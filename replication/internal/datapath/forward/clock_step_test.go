@@ -19,47 +19,110 @@ import (
 // After this step of all clocks, the deadlines of the tests' first attempts are in the future again.
 const stepBack = -30 * time.Second
 
-// The network holds back a forwarded put, which fails over and is overwritten on nodes that cannot reach its
-// coordinator. That coordinator must not apply it after the step, and must still accept new writes.
+// A forwarded put is delayed, in the network or while it waits for admission. It fails over, and is overwritten on nodes
+// that cannot reach its coordinator. That coordinator must not apply it after the step, and must still accept new writes.
 func TestStepBack_ForwardStaysExpired(t *testing.T) {
-	for _, method := range []rpc.Method{message.MethodForward, message.MethodForwardUnit} {
-		nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-			key.Key = p[0].AnotherKeyOf(t, key)
-			options := request.WriteOptions{W: 1}
-			held := p[2].Machine.Hold(method)
-			if method == message.MethodForward {
-				must.Do(t, p[2].PutRetried(t, key, options))
-			} else {
-				p[2].PutUnits(t.Context(), key.Bucket, []request.Item{{Put: key.Key, Write: options}}, func(_ int, r request.BatchResult) {
-					must.Do(t, r.Err)
-				})
-			}
+	for name, tc := range map[string]struct {
+		method          rpc.Method
+		awaitsAdmission bool
+	}{
+		"put in transit":    {message.MethodForward, false},
+		"unit in transit":   {message.MethodForwardUnit, false},
+		"put not admitted":  {message.MethodForward, true},
+		"unit not admitted": {message.MethodForwardUnit, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				key.Key = p[0].AnotherKeyOf(t, key)
+				var release func()
+				if tc.awaitsAdmission {
+					release = p[0].Router.HoldAdmission(func() { c.Disconnect(p[2], p[0]) }) // which loses the cancellation
+				} else {
+					release = p[2].Machine.Hold(tc.method).Release
+				}
 
-			c.StepAllClocks(stepBack)
-			p[0].ForgetKey(t, key)
-			held.Release()
-			time.Sleep(100 * time.Millisecond)
-			if stored := must.Get(p[0].Store.Read(t.Context(), key))(t); stored != nil {
-				t.Errorf("the coordinator has applied the expired call of method %d: %+v", method, stored)
-			}
+				options := request.WriteOptions{W: 1}
+				if tc.method == message.MethodForward {
+					must.Do(t, p[2].PutRetried(t, key, options))
+				} else {
+					p[2].PutUnits(t.Context(), key.Bucket, []request.Item{{Put: key.Key, Write: options}}, func(_ int, r request.BatchResult) {
+						must.Do(t, r.Err)
+					})
+				}
 
-			p[1].Overwrite(t, key, 1)
-			p[2].ExpectValues(t, key, nodetest.LaterValue)
+				stepBackAtOnce(p)
+				expectNotApplied(t, p[0], key, release)
+
+				c.Reconnect(p[2], p[0])
+				p[1].Overwrite(t, key, 1)
+				p[2].ExpectValues(t, key, nodetest.LaterValue)
+			})
 		})
 	}
 }
 
-// An attempt arrives in time, and the clocks step back while it waits in its coordinator.
-func TestStepBack_WaitingAttemptExpires(t *testing.T) {
-	nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-		options := p[0].AttemptWithin(time.Second)
-		options.Timeout = time.Minute
-		w := must.Get(p[0].Writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(nodetest.RetriedValue), options))(t)
+// stepBackAtOnce is Cluster.StepAllClocks without the wait for a periodic measurement, during which calls would time out.
+func stepBackAtOnce(nodes []*nodetest.Node) {
+	for _, n := range nodes {
+		n.SetClockOffset(stepBack)
+	}
 
-		c.StepAllClocks(stepBack)
-		if _, err := p[0].Router.Write(t.Context(), w); !errors.Is(err, write.ErrDeadlinePassed) {
-			t.Errorf("the put returned %v, want it to miss its deadline", err)
-		}
+	// A node measures the other clocks as soon as it reads its own.
+	for _, n := range nodes {
+		n.Now()
+	}
+	time.Sleep(10 * time.Millisecond)
+}
+
+// expectNotApplied fails the test if the coordinator applies a delayed write to the key once release has let it proceed.
+func expectNotApplied(t *testing.T, coordinator *nodetest.Node, key storage.Key, release func()) {
+	t.Helper()
+	coordinator.ForgetKey(t, key)
+	release()
+
+	time.Sleep(100 * time.Millisecond)
+	if stored := must.Get(coordinator.Store.Read(t.Context(), key))(t); stored != nil {
+		t.Errorf("the coordinator has applied the expired write: %+v", stored)
+	}
+}
+
+// An attempt arrives in time, and expires while it waits in its coordinator, or in a node that is about to forward it.
+func TestStepBack_WaitingAttemptExpires(t *testing.T) {
+	for receiver, want := range []error{write.ErrDeadlinePassed, request.ErrAttemptExpired} {
+		nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+			n := p[receiver]
+			options := n.AttemptWithin(time.Second)
+			options.Timeout = time.Minute
+			w := must.Get(n.Writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(nodetest.RetriedValue), options))(t)
+
+			c.StepAllClocks(stepBack)
+			if _, err := n.Router.Write(t.Context(), w); !errors.Is(err, want) {
+				t.Errorf("the put through replica %d returned %v, want %v", receiver, err, want)
+			}
+		})
+	}
+}
+
+// The step makes the coordinator close its connection, and the attempt is resent on a new one, where it is delayed.
+func TestStepBack_ResentCopyExpiresWithAttempt(t *testing.T) {
+	nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		options := p[2].AttemptWithin(time.Second)
+		options.Timeout = 2 * time.Second
+		first := p[2].Machine.Hold(message.MethodForward)
+		done := make(chan error)
+		go func() { done <- p[2].PutRetried(t, key, options) }()
+		first.Await()
+
+		stepBackAtOnce(p)
+		first.PassLaterCalls()
+		resent := p[2].Machine.Hold(message.MethodForward)
+		first.Release()
+		resent.Await()
+		resent.PassLaterCalls()
+
+		t.Logf("the put returned %v", <-done) // any outcome is correct
+		time.Sleep(time.Second)
+		expectNotApplied(t, p[0], key, resent.Release)
 	})
 }
 

@@ -84,7 +84,7 @@ func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) ca
 		tag:            call.Tag,
 		started:        now.Time.Add(call.Started.Sub(d.Clock.Now())),
 		lifetime:       lifetime,
-		clientDeadline: min(f.write.Deadline().Timestamp(now), f.write.AttemptDeadline()),
+		clientDeadline: min(f.write.Deadline().Timestamp(now), f.write.AttemptDeadline(now)),
 		isLast:         !f.candidates.hasNext(),
 		hasMissedLimit: limited != 0 && f.Calls[limited].State == quorum.Failed,
 	})

@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -49,3 +50,18 @@ func (f *round) MarkSent(call *fanout.Call)                      { f.markSent(ca
 func (f *round) EncodeForward(call *fanout.Call) ([]byte, error) { return f.encodeForward(call) }
 func (f *round) Header() message.Forward                         { return f.header }
 func (f *round) Reply() *message.Reply                           { return f.reply }
+
+// HoldAdmission makes the next forwarded request call onArrival, and wait for its admission until release is called.
+func (r *Router) HoldAdmission(onArrival func()) (release func()) {
+	released := make(chan struct{})
+	admit := r.admit
+	var isHolding atomic.Bool
+	r.admit = func(ctx context.Context, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
+		if !isHolding.Swap(true) {
+			onArrival()
+			<-released
+		}
+		return admit(ctx, bucket, timeout)
+	}
+	return func() { close(released) }
+}

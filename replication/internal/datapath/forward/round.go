@@ -117,9 +117,11 @@ func (f *round) encodeForward(call *fanout.Call) ([]byte, error) {
 		return f.header.Encode(encoding, nil)
 	}
 
-	f.header.Deadline = f.copies.deadline(call.Tag)
+	// The deadline of a resent copy may have been chosen before a step back of the cluster time.
+	now := f.Dispatcher.ClusterTime.Read()
+	f.header.Deadline = min(f.copies.deadline(call.Tag), f.write.AttemptDeadline(now))
 	f.write.DescribeCopies(&f.header)
-	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
+	if err := f.write.CheckAttempt(now); err != nil {
 		return nil, err
 	}
 

@@ -52,7 +52,7 @@ func (r *Router) Serve(ctx context.Context, req *rpc.Request) ([]byte, error) {
 
 	started := r.Clock.Now()
 	header.Trace = r.Tracer.ChildOf(req.Trace)
-	reply := r.runForwarded(ctx, slot, header, value)
+	reply := r.runForwarded(ctx, req, slot, header, value)
 	r.traceForwarded(req.Trace, &header, started, reply.Err)
 
 	encoded, err := reply.Encode(encoding)
@@ -64,6 +64,9 @@ var errClockSteppedBack = fmt.Errorf("%w: the cluster time has stepped back sinc
 // checkConnection closes the connection of a forwarded request if it predates a step back of the cluster time. The
 // network may have held back a write on it, whose deadline has passed and now appears to be in the future. A sender that
 // is still waiting resends its request on a new connection.
+//
+// The deadline of a write is corrected only for the steps after write.Path.BeginForwarded, so the check must follow that
+// call, or it would miss a step during the wait for admission.
 func (r *Router) checkConnection(req *rpc.Request) error {
 	if !r.skew.HasSteppedBackSince(req.ConnectedAt()) {
 		return nil
@@ -72,13 +75,13 @@ func (r *Router) checkConnection(req *rpc.Request) error {
 	return errClockSteppedBack
 }
 
-func (r *Router) runForwarded(ctx context.Context, slot *datapath.Slot, header message.Forward, body []byte) message.Reply {
+func (r *Router) runForwarded(ctx context.Context, req *rpc.Request, slot *datapath.Slot, header message.Forward, body []byte) message.Reply {
 	isWrite := header.Op == datapath.OpPut || header.Op == datapath.OpDelete || header.Op == datapath.OpMerge || header.Op == datapath.OpRenew || header.Op == datapath.OpUpdate
 	switch {
 	case header.Op == datapath.OpGet && header.Read != nil:
 		return r.runForwardedRead(ctx, slot, header)
 	case isWrite && header.Write != nil:
-		return r.runForwardedWrite(ctx, slot, header, body)
+		return r.runForwardedWrite(ctx, req, slot, header, body)
 	}
 	return message.Reply{Err: fmt.Errorf("%w: unknown operation %q", message.ErrMalformed, header.Op)}
 }
@@ -107,9 +110,9 @@ func (r *Router) runForwardedRead(ctx context.Context, slot *datapath.Slot, head
 	return message.Reply{Value: value, Err: err}
 }
 
-func (r *Router) runForwardedWrite(ctx context.Context, slot *datapath.Slot, header message.Forward, body []byte) (reply message.Reply) {
+func (r *Router) runForwardedWrite(ctx context.Context, req *rpc.Request, slot *datapath.Slot, header message.Forward, body []byte) (reply message.Reply) {
 	w, err := r.writes.BeginForwarded(ctx, slot, &header, body)
-	if err != nil {
+	if err := cmp.Or(err, r.checkConnection(req)); err != nil {
 		return message.Reply{Err: err}
 	}
 

@@ -103,7 +103,7 @@ func (r *Router) ServeUnit(ctx context.Context, req *rpc.Request) (response []by
 
 // runForwardedUnit admits forwarded puts, and stores their results in writes. An error rejects all of them.
 func (r *Router) runForwardedUnit(ctx context.Context, req *rpc.Request, headers []message.Forward, values [][]byte, writes []write.UnitWrite) error {
-	if err := cmp.Or(r.Peers.PullNewerState(ctx, req), r.checkConnection(req)); err != nil {
+	if err := r.Peers.PullNewerState(ctx, req); err != nil {
 		return err
 	}
 	defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
@@ -125,6 +125,10 @@ func (r *Router) runForwardedUnit(ctx context.Context, req *rpc.Request, headers
 		if w.Err == nil {
 			valid = append(valid, w)
 		}
+	}
+
+	if err := r.checkConnection(req); err != nil {
+		return err
 	}
 	if len(valid) > 0 {
 		r.writes.CoordinateUnit(ctx, valid, r.coordinate)

@@ -54,7 +54,7 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 		return r.lock(ctx, nil)
 	}
 
-	w.hasBegunInTime = w.hasBegunInTime || causal.StampOf(wp.ClusterTime.Now()) < w.req.forwardDeadline
+	w.hasBegunInTime = w.hasBegunInTime || !w.isPastForwardDeadline(wp.ClusterTime.Read())
 	if !wp.registerLocks.isBusy(w.Key) {
 		return r.lock(ctx, nil)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/skew"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/causal/document"
@@ -46,21 +47,32 @@ func (wp *Path) checkBucketDrop(w *Operation) error {
 }
 
 // AttemptDeadline returns the time from which the client may have moved on to another attempt, if that matters to the
-// write's protocol, and otherwise the highest timestamp.
-func (w *Operation) AttemptDeadline() causal.Stamp {
+// write's protocol, and otherwise the highest timestamp. The client waits by a monotonic clock, so the result is
+// corrected for a step back of the cluster time between the write's arrival and now.
+func (w *Operation) AttemptDeadline(now skew.Reading) causal.Stamp {
+	return w.attemptDeadlineLess(w.req.deadline.StepBack(now))
+}
+
+func (w *Operation) attemptDeadlineLess(correction time.Duration) causal.Stamp {
 	deadline := w.req.options.Attempt.Deadline
 	if deadline == 0 || w.Plan.ToleratesLateCopy {
 		return math.MaxUint64
 	}
-	return causal.StampOf(time.UnixMilli(deadline))
+	return causal.StampOf(time.UnixMilli(deadline).Add(-correction))
 }
 
 // CheckAttempt returns request.ErrAttemptExpired, with the outcome so far, if the write's AttemptDeadline has passed.
-func (w *Operation) CheckAttempt(now time.Time) error {
-	if causal.StampOf(now) < w.AttemptDeadline() {
+func (w *Operation) CheckAttempt(now skew.Reading) error {
+	if causal.StampOf(now.Time) < w.AttemptDeadline(now) {
 		return nil
 	}
 	return w.withOutcome(errAttemptExpired)
+}
+
+// isPastForwardDeadline reports whether the node that has forwarded the write may have failed over. It too waits by a
+// monotonic clock. Its deadline is rounded down to a millisecond, so it may fail over at any time within that.
+func (w *Operation) isPastForwardDeadline(now skew.Reading) bool {
+	return causal.StampOf(now.Time.Add(w.req.deadline.StepBack(now))) >= w.req.forwardDeadline
 }
 
 // MarkUnanswered records that another node may have a copy of the write, so that further attempts pin the operation.
