@@ -103,27 +103,35 @@ func TestStepBack_WaitingAttemptExpires(t *testing.T) {
 	}
 }
 
-// The step makes the coordinator close its connection, and the attempt is resent on a new one, where it is delayed.
-func TestStepBack_ResentCopyExpiresWithAttempt(t *testing.T) {
-	nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-		options := p[2].AttemptWithin(time.Second)
-		options.Timeout = 2 * time.Second
-		first := p[2].Machine.Hold(message.MethodForward)
-		done := make(chan error)
-		go func() { done <- p[2].PutRetried(t, key, options) }()
-		first.Await()
+// The step makes the coordinator close its connection, and the put is resent on a new one. It is delayed there until its
+// attempt has expired, or else until it has timed out.
+func TestStepBack_ResentCopyExpires(t *testing.T) {
+	for name, tc := range map[string]struct{ attemptWindow, timeout time.Duration }{
+		"attempt deadline": {time.Second, 10 * time.Second},
+		"timeout":          {10 * time.Second, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.RunWithLatency(t, 3, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				options := p[2].AttemptWithin(tc.attemptWindow)
+				options.Timeout = tc.timeout
+				first := p[2].Machine.Hold(message.MethodForward)
+				done := make(chan error, 1)
+				go func() { done <- p[2].PutRetried(t, key, options) }()
+				first.Await()
 
-		stepBackAtOnce(p)
-		first.PassLaterCalls()
-		resent := p[2].Machine.Hold(message.MethodForward)
-		first.Release()
-		resent.Await()
-		resent.PassLaterCalls()
+				stepBackAtOnce(p)
+				first.PassLaterCalls()
+				resent := p[2].Machine.Hold(message.MethodForward)
+				first.Release()
+				resent.Await()
+				resent.PassLaterCalls()
 
-		t.Logf("the put returned %v", <-done) // any outcome is correct
-		time.Sleep(time.Second)
-		expectNotApplied(t, p[0], key, resent.Release)
-	})
+				time.Sleep(2 * time.Second)
+				expectNotApplied(t, p[0], key, resent.Release)
+				t.Logf("the put returned %v", <-done) // any outcome is correct
+			})
+		})
+	}
 }
 
 // A proxy delivers a first attempt after the step, to a coordinator that has missed the retry and the write after it.

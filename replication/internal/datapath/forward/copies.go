@@ -7,6 +7,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
+	"github.com/hengedb/henge/replication/internal/skew"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/storage/causal"
@@ -84,10 +85,15 @@ func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) ca
 		tag:            call.Tag,
 		started:        now.Time.Add(call.Started.Sub(d.Clock.Now())),
 		lifetime:       lifetime,
-		clientDeadline: min(f.write.Deadline().Timestamp(now), f.write.AttemptDeadline(now)),
+		clientDeadline: f.clientDeadline(now),
 		isLast:         !f.candidates.hasNext(),
 		hasMissedLimit: limited != 0 && f.Calls[limited].State == quorum.Failed,
 	})
+}
+
+// clientDeadline returns the time from which the client no longer waits for this attempt.
+func (f *round) clientDeadline(now skew.Reading) causal.Stamp {
+	return min(f.write.Deadline().Timestamp(now), f.write.AttemptDeadline(now))
 }
 
 // markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.

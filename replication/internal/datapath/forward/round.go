@@ -119,7 +119,7 @@ func (f *round) encodeForward(call *fanout.Call) ([]byte, error) {
 
 	// The deadline of a resent copy may have been chosen before a step back of the cluster time.
 	now := f.Dispatcher.ClusterTime.Read()
-	f.header.Deadline = min(f.copies.deadline(call.Tag), f.write.AttemptDeadline(now))
+	f.header.Deadline = min(f.copies.deadline(call.Tag), f.clientDeadline(now))
 	f.write.DescribeCopies(&f.header)
 	if err := f.write.CheckAttempt(now); err != nil {
 		return nil, err
