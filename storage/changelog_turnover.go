@@ -145,7 +145,7 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return
 	}
-	cs.turnover.Store(&next)
+	cs.publishTurnover(&next)
 
 	// If the record is not saved, the next start finds the same differences again, which errs towards a reset.
 	raw, err := json.Marshal(next)
@@ -155,6 +155,21 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	if err != nil {
 		cs.engine.log.Warn("cannot persist the membership history of the change logs; feeds may reset after a restart", err)
 	}
+}
+
+// publishTurnover makes t current, after it has limited the start of the logs to the present.
+//
+// A late record of another member is dated by that member's clock, which may be ahead of ours. No reader can have a position
+// in a log that starts in the future, so every feed would reset again and again until then. The limit spares no reader a
+// reset that it needs: a Read that has not seen t has returned an earlier position, because logStart takes the same lock.
+func (cs *Changes) publishTurnover(t *turnover) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+
+	present := max(cs.clock.hybrid.Now().Next(), causal.StampOf(cs.clock.Time()))
+	t.CompleteSince = min(t.CompleteSince, present)
+	t.Changes.CompleteSince = min(t.Changes.CompleteSince, present)
+	cs.turnover.Store(t)
 }
 
 // loadTurnover returns the saved turnover. If that is unreadable, the logs count as complete only from now on.

@@ -12,6 +12,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // A feed with UntilNow is the source of incremental backups, which restore the last event of each key. It must not
@@ -183,7 +184,7 @@ func TestFeed_LateRecordOutlivesItsMember(t *testing.T) {
 	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
 		_, p := c.CreateLoggedKey(t, ring.PolicyLWW)
 		time.Sleep(time.Minute)
-		removeWithLateRecord(t, p[0], p[1:])
+		removeWithLateRecord(t, p[0], p[1:], p[0].Store.Clock.Now())
 	})
 }
 
@@ -200,14 +201,39 @@ func TestFeed_LateRecordOutlivesScan(t *testing.T) {
 			n.Work.Governor.Pause(background.GarbageCollection)
 		}
 		time.Sleep(11 * time.Minute)
-		removeWithLateRecord(t, p[0], p[1:])
+		removeWithLateRecord(t, p[0], p[1:], p[0].Store.Clock.Now())
+	})
+}
+
+// A late record can come from a clock that is ahead. When a majority of the replicas has left, a feed that is behind it
+// resets once, and then follows the other members' logs, although their clocks have not reached the record's time.
+func TestFeed_LateRecordFromFastClock(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		removeWithLateRecord(t, p[0], p[1:], causal.StampOf(time.Now().Add(time.Hour)))
+
+		var consumer nodetest.KeyFollower
+		consumer.Follow(t, p[2])
+		expelNode(t, c, p[1], p[2])
+
+		feed := must.Get(p[2].Watch(key.Bucket, request.ChangeOptions{Since: consumer.Cursor, Renewals: true}))(t)
+		defer feed.Close()
+		if events := must.Get(feed.Next(t.Context(), 8*time.Second))(t); len(events) == 0 || !events[0].Reset {
+			t.Fatalf("events %+v, want a reset", events)
+		}
+
+		// Follow fails the test at another reset.
+		consumer.Cursor = feed.Cursor()
+		consumer.Follow(t, p[2])
+		must.Get(p[2].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
+		consumer.Follow(t, p[2])
+		consumer.Want(t, "v")
 	})
 }
 
 // removeWithLateRecord gives a member a late record, removes that member, and checks that the others know of the record.
-func removeWithLateRecord(t *testing.T, leaving *nodetest.Node, others []*nodetest.Node) {
+func removeWithLateRecord(t *testing.T, leaving *nodetest.Node, others []*nodetest.Node, late causal.Stamp) {
 	t.Helper()
-	late := leaving.Store.Clock.Now()
 	leaving.Store.Changes.NoteLateRecord(late)
 
 	must.Get(others[0].Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
