@@ -53,10 +53,11 @@ func (m *Model) mayRewriteValue(k *keyHistory, at time.Duration) bool {
 }
 
 // isPinnedBefore reports whether w has seen the pin of a retried write. No late attempt of that write can then replace w,
-// because every copy of the key that has w also has the pin.
+// because every copy of the key that has w also has the pin. That does not hold if w may have a second version, whose
+// coordinator was cut off.
 func (m *Model) isPinnedBefore(k *keyHistory, retried, w *Operation) bool {
 	isPinned := retried.Attempts > 1 && !retried.IsReplayed && retried.latestEffect-retried.Began < cmp.Or(m.Grace, Never)
-	return isPinned && len(k.drops) == 0 && mustSee(w, retried) && w.IsBlind
+	return isPinned && len(k.drops) == 0 && mustSee(w, retried) && w.IsBlind && !m.mayBeSentTwice(w)
 }
 
 // mayForgetCopy reports whether the nodes on which w has replaced a write may have lacked the pin of its retry, and have

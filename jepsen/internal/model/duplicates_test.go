@@ -92,6 +92,13 @@ func TestDuplicates_Siblings(t *testing.T) {
 	removeReturned.IsBlind, removeReturned.HasContext, removeReturned.Seen = false, true, finalRead("x").Shown
 	secondItem := retried(put(100, "y"), 103)
 	secondItem.Follows = &x
+	deliveredLate := func(ended float64) Operation {
+		o := retried(put(100, "x"), ended)
+		o.Quorums = StrongQuorums
+		o.Quorums.Strict, o.UsedNoFallbacks = henge.Off, true
+		o.LacksDeadline, o.LastDelivery = true, seconds(200)
+		return o
+	}
 	undoneAfter := func(puts int) ops {
 		all := ops{x, secondItem}
 		for i := range puts {
@@ -115,6 +122,8 @@ func TestDuplicates_Siblings(t *testing.T) {
 		"deleted version returns":       {ops: ops{x, z, removeReturned, finalRead("x")}, wantChecker: "resurrected"},
 		"sequential puts":               {ops: ops{x, put(104, "y"), finalRead("x", "y")}, wantChecker: "resurrected"},
 		"sequential puts, no fault":     {ops: ops{put(100, "x"), y, finalRead("x", "y")}, hasNoFault: true, wantChecker: "resurrected"},
+		"late attempt finds its pin":    {ops: ops{deliveredLate(101), put(190, "y"), finalRead("x")}, wantChecker: "lost"},
+		"late attempt finds only y":     {ops: ops{deliveredLate(101), retried(put(102, "y"), 103), finalRead("x")}},
 		"batch ends with its last item": {ops: ops{x, secondItem, z, finalRead("y")}},
 		"batch ends with its first":     {ops: undoneAfter(RecentOperations - 2), wantChecker: "lost"},
 		"first item is forgotten":       {ops: undoneAfter(RecentOperations - 1), wantAllowance: forgottenItem},
