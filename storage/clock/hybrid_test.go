@@ -111,7 +111,8 @@ func TestHybrid_MonotonicAcrossRestarts(t *testing.T) {
 		d.saved, _ = d.clock.NeedsExtension()
 		d.clock.Extend(d.saved) // as a node does before it serves requests
 		t.Repeat(map[string]func(*rapid.T){
-			"wall": func(t *rapid.T) { d.wall.now = unixMilli(rapid.Int64Range(0, 2_000_000).Draw(t, "wall")) },
+			// A wall clock of 0 would let the model use a bound of 0, which stands for none. A node extends that first.
+			"wall": func(t *rapid.T) { d.wall.now = unixMilli(rapid.Int64Range(1, 2_000_000).Draw(t, "wall")) },
 			"now":  func(t *rapid.T) { d.observe(t, d.clock.Now(), 0) },
 			"next": func(t *rapid.T) {
 				strictly := causal.Stamp(1)
