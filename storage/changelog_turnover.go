@@ -120,7 +120,7 @@ func (r *replacements) add(events int, collectedBefore causal.Stamp, replicas, m
 // installTurnover records the members and replica sets of cluster state d. The caller holds installSem.
 func (cs *Changes) installTurnover(d *ring.State) {
 	if cs.turnover.Load() == nil {
-		cs.turnover.Store(cs.loadTurnover())
+		cs.publishTurnover(cs.loadTurnover())
 		if cs.turnover.Load().Members != nil {
 			// The previous process has saved the time of neither its last GC round nor its last late record.
 			cs.NoteLateRecord(cs.clock.hybrid.Next(0))
@@ -159,16 +159,18 @@ func (cs *Changes) installTurnover(d *ring.State) {
 
 // publishTurnover makes t current, after it has limited the start of the logs to the present.
 //
-// A late record of another member is dated by that member's clock, which may be ahead of ours. No reader can have a position
-// in a log that starts in the future, so every feed would reset again and again until then. The limit spares no reader a
-// reset that it needs: a Read that has not seen t has returned an earlier position, because logStart takes the same lock.
+// The start can come from a clock that is ahead: another member's, which has dated a late record, or our own before a
+// restart. No reader can have a position in a log that starts in the future, so every feed would reset again and again until
+// then. The limit spares no reader a reset that it needs: a Read that has not seen t has returned an earlier position,
+// because logStart takes the same lock.
 func (cs *Changes) publishTurnover(t *turnover) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
 	present := max(cs.clock.hybrid.Now().Next(), causal.StampOf(cs.clock.Time()))
-	t.CompleteSince = min(t.CompleteSince, present)
-	t.Changes.CompleteSince = min(t.Changes.CompleteSince, present)
+	for _, r := range []*replacements{&t.replacements, &t.Linearizable, cmp.Or(t.Changes, &t.replacements)} {
+		r.CompleteSince = min(r.CompleteSince, present)
+	}
 	cs.turnover.Store(t)
 }
 

@@ -281,6 +281,36 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 	}
 }
 
+// An idle node dates the start of its log by a wall clock that is ahead, crashes, and restarts with the right time. Feeds
+// must be able to follow that log.
+func TestFeed_LogStartFromCorrectedClock(t *testing.T) {
+	disks := make(nodetest.CrashableDisks, 5)
+	nodetest.RunWithDisks(t, 5, disks.NewDisk, func(t *testing.T, c *nodetest.Cluster) {
+		key, _ := c.CreateLoggedKey(t, ring.PolicyLWW)
+		operator, fast := c.Nodes[0], c.Nodes[2]
+		time.Sleep(time.Minute)
+
+		// The log starts anew when a majority of the replicas has been removed.
+		fast.SetClockOffset(time.Hour)
+		expelNode(t, c, c.Nodes[4], operator)
+		time.Sleep(time.Minute)
+		expelNode(t, c, c.Nodes[3], operator)
+		time.Sleep(2 * time.Second)
+
+		image := disks.SyncedImage(2)
+		fast.SetClockOffset(0)
+		c.RestartOnDisk(t, disks, 2, image, func(*storage.Store) {})
+		time.Sleep(10 * time.Second)
+
+		// Follow fails the test at a reset.
+		var consumer nodetest.KeyFollower
+		consumer.Follow(t, operator)
+		must.Get(operator.Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
+		consumer.Follow(t, operator)
+		consumer.Want(t, "v")
+	})
+}
+
 // A feed that starts while a minority of the replicas is down does not reset when they return.
 func TestFeed_StartsWithMinorityDown(t *testing.T) {
 	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
