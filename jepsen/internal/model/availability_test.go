@@ -248,13 +248,21 @@ func TestLiveness_ScanNeedsAllPartitions(t *testing.T) {
 	checkExemption(t, m.CheckLiveness([]*Call{call}), missingNodes)
 }
 
-// A put that neither fails over nor is retried must replace its predecessor, despite a fault and a wrong clock.
+// A put that neither fails over nor is retried must replace its predecessor, despite a fault and a wrong clock. Just after
+// the fault, it may reach a replica twice, and timestamps then decide.
 func TestOrder_PromptWriteDuringFault(t *testing.T) {
-	faults := []evidence.Fault{{Kind: "split", To: time.Minute}, {Kind: "clock", To: time.Minute, Offset: 50 * time.Second}}
-	for latency, want := range map[time.Duration]checker.Verdict{time.Millisecond: checker.Invalid, replicaTimeout: checker.Valid} {
+	for name, tc := range map[string]struct {
+		latency, healedAt time.Duration
+		want              checker.Verdict
+	}{
+		"prompt":      {time.Millisecond, time.Minute, checker.Invalid},
+		"slow":        {replicaTimeout, time.Minute, checker.Valid},
+		"just healed": {time.Millisecond, seconds(2.9), checker.Valid},
+	} {
+		faults := []evidence.Fault{{Kind: "split", To: tc.healedAt}, {Kind: "clock", To: time.Minute, Offset: 50 * time.Second}}
 		r := Recorder{ops: []*Operation{
 			{F: history.Put, ID: "a", IsBlind: true, ExpiresAt: Never, Began: seconds(1)},
-			{F: history.Put, ID: "b", IsBlind: true, ExpiresAt: Never, Began: seconds(3), Ended: seconds(3) + latency},
+			{F: history.Put, ID: "b", IsBlind: true, ExpiresAt: Never, Began: seconds(3), Ended: seconds(3) + tc.latency},
 			{F: history.Get, Shown: []Version{{ID: "a"}}, Began: time.Hour},
 		}}
 		for _, o := range r.ops {
@@ -264,8 +272,8 @@ func TestOrder_PromptWriteDuringFault(t *testing.T) {
 			o.Ended = cmp.Or(o.Ended, o.Began)
 		}
 
-		if _, report := New(&r, Options{Nodes: 5, Replicas: 3, Faults: faults, Views: fiveViews(nil, nil)}).Check(nil); report.Valid() != want {
-			t.Errorf("latency %v: got %s, want %s", latency, report.Valid(), want)
+		if _, report := New(&r, Options{Nodes: 5, Replicas: 3, Faults: faults, Views: fiveViews(nil, nil)}).Check(nil); report.Valid() != tc.want {
+			t.Errorf("%s: got %s, want %s", name, report.Valid(), tc.want)
 		}
 	}
 }

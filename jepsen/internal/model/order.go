@@ -19,6 +19,13 @@ func (m *Model) isOrdered(k *keyHistory, w *Operation) bool {
 		return true
 	}
 
+	// In an lww bucket, a replica reports no missed version for a write that it has already received. A resend or a hint can
+	// deliver a write twice once a node is reachable again.
+	hasJustEnded := func(f evidence.Fault) bool { return isOutage(f) && f.To <= w.Ended }
+	if k.bucket == LWWBucket && m.isDisturbed(w.Began, w.Ended, hasJustEnded) {
+		return false
+	}
+
 	isConcurrent := func(o *Operation) bool {
 		return o != w && o.MayHaveEffect() && o.Began <= w.Ended && w.Began <= o.Ended
 	}
