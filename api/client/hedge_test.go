@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -79,6 +80,13 @@ func (h *stallingNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// requestsByHost takes the lock, because a call does not wait for the handlers of its abandoned attempts.
+func (h *stallingNode) requestsByHost() map[string]int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.requests)
+}
+
 // A response that is still arriving does not trigger a hedge, which would compete for the same bandwidth, and does not
 // mark its node as failed.
 func TestHedge_NotDuringSlowResponse(t *testing.T) {
@@ -96,8 +104,8 @@ func TestHedge_NotDuringSlowResponse(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		if h.requests["n0"] != 2 || h.requests["n1"] != 2 {
-			t.Errorf("four calls made the requests %v, want two to each node", h.requests)
+		if requests := h.requestsByHost(); requests["n0"] != 2 || requests["n1"] != 2 {
+			t.Errorf("four calls made the requests %v, want two to each node", requests)
 		}
 	})(t)
 }
@@ -110,8 +118,9 @@ func TestHedge_StalledResponse(t *testing.T) {
 		if _, err := dialInBubble(t, h, h).Bucket("b").Get(t.Context(), "k", henge.ReadOptions{Timeout: time.Second}); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(started).Round(time.Millisecond); took != 750*time.Millisecond || len(h.requests) != 2 {
-			t.Errorf("took %v with requests %v; want three quarters of the timeout and both nodes", took, h.requests)
+		requests := h.requestsByHost()
+		if took := time.Since(started).Round(time.Millisecond); took != 750*time.Millisecond || len(requests) != 2 {
+			t.Errorf("took %v with requests %v; want three quarters of the timeout and both nodes", took, requests)
 		}
 	})(t)
 }
