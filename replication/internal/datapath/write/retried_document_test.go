@@ -62,8 +62,16 @@ func TestMerge_RemovalWorksAfterPinHorizon(t *testing.T) {
 		cart := func(i int) storage.Key { return storage.Key{Bucket: key.Bucket, Key: fmt.Sprint("cart", i)} }
 		expect := func(when string, want bool) {
 			for i, removal := range cartRemovals {
-				if got := removal.worksAfterPut(t, p[0], cart(i)); got != want || p[0].CountPins(t, cart(i)) != 1 {
-					t.Errorf("%s, the removal of %s works: %v, with %d pins; want %v, with 1", when, removal.removed, got, p[0].CountPins(t, cart(i)), want)
+				if got := removal.worksAfterPut(t, p[0], cart(i)); got != want {
+					t.Errorf("%s, the removal of %s works: %v, want %v", when, removal.removed, got, want)
+				}
+
+				// The writes have waited for only two of the three replicas.
+				nodetest.Settle()
+				for _, n := range p {
+					if pins := n.CountPins(t, cart(i)); pins != 1 {
+						t.Errorf("%s, %s has %d pins after the removal of %s, want 1", when, n.Host, pins, removal.removed)
+					}
 				}
 			}
 		}
