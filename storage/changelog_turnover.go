@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"time"
 
@@ -120,7 +121,7 @@ func (r *replacements) add(events int, collectedBefore causal.Stamp, replicas, m
 // installTurnover records the members and replica sets of cluster state d. The caller holds installSem.
 func (cs *Changes) installTurnover(d *ring.State) {
 	if cs.turnover.Load() == nil {
-		cs.publishTurnover(cs.loadTurnover())
+		cs.turnover.Store(cs.loadTurnover())
 		if cs.turnover.Load().Members != nil {
 			// The previous process has saved the time of neither its last GC round nor its last late record.
 			cs.NoteLateRecord(cs.clock.hybrid.Next(0))
@@ -148,30 +149,38 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	cs.publishTurnover(&next)
 
 	// If the record is not saved, the next start finds the same differences again, which errs towards a reset.
-	raw, err := json.Marshal(next)
-	if err == nil {
-		err = cs.meta.put(context.Background(), metaTurnover, raw)
-	}
-	if err != nil {
+	if err := cs.saveTurnover(&next); err != nil {
 		cs.engine.log.Warn("cannot persist the membership history of the change logs; feeds may reset after a restart", err)
 	}
 }
 
 // publishTurnover makes t current, after it has limited the start of the logs to the present.
 //
-// The start can come from a clock that is ahead: another member's, which has dated a late record, or our own before a
-// restart. No reader can have a position in a log that starts in the future, so every feed would reset again and again until
-// then. The limit spares no reader a reset that it needs: a Read that has not seen t has returned an earlier position,
-// because logStart takes the same lock.
+// A late record of another member is dated by that member's clock, which may be ahead of ours. No reader can have a position
+// in a log that starts in the future, so every feed would reset again and again until then. The limit spares no reader a
+// reset that it needs: a Read that has not seen t has returned an earlier position, because logStart takes the same lock.
 func (cs *Changes) publishTurnover(t *turnover) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
 	present := max(cs.clock.hybrid.Now().Next(), causal.StampOf(cs.clock.Time()))
-	for _, r := range []*replacements{&t.replacements, &t.Linearizable, cmp.Or(t.Changes, &t.replacements)} {
-		r.CompleteSince = min(r.CompleteSince, present)
-	}
+	t.CompleteSince = min(t.CompleteSince, present)
+	t.Changes.CompleteSince = min(t.Changes.CompleteSince, present)
 	cs.turnover.Store(t)
+}
+
+// saveTurnover persists t, after a bound of the clock that covers the start of the logs. The next process's clock then
+// resumes at or after that start, whatever its wall clock shows. That process must not limit the start itself, because it
+// cannot distinguish a start in the future from a wall clock that is behind, and an earlier start would hide a gap.
+func (cs *Changes) saveTurnover(t *turnover) error {
+	raw, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+
+	// The record is saved even without the bound, whose absence can only cause resets.
+	_, boundErr := cs.clock.Reserve(context.Background(), NoStallLimit)
+	return errors.Join(boundErr, cs.meta.put(context.Background(), metaTurnover, raw))
 }
 
 // loadTurnover returns the saved turnover. If that is unreadable, the logs count as complete only from now on.

@@ -1,0 +1,117 @@
+package changefeed_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/nodetest"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// A consumer is away while its key is deleted and collected, and idle nodes replace all members. It must reset, even if
+// those nodes then restart with clocks that are behind until NTP corrects them.
+func TestLogStart_RestartOnSlowClock(t *testing.T) {
+	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		key, old := c.CreateLoggedKey(t, ring.PolicyLWW)
+		var steps []request.LayoutStep
+		for _, n := range old {
+			spare := c.Net.Add()
+			c.Net.Start(spare)
+			steps = append(steps, request.LayoutStep{Verb: ring.VerbAdd, Node: spare.Name}, request.LayoutStep{Verb: ring.VerbRemove, Node: n.Host})
+		}
+		spares := c.Nodes[3:]
+		time.Sleep(5 * time.Minute)
+
+		var consumer nodetest.KeyFollower
+		consumer.Follow(t, old[0])
+		must.Get(old[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
+		consumer.Follow(t, old[0])
+		consumer.Want(t, "v")
+
+		must.Get(old[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
+		time.Sleep(time.Second)
+		c.Nodes = c.Nodes[:3] // the spares have no cluster state yet
+		c.AwaitCollected(t, key)
+		c.Nodes = c.Nodes[:6]
+
+		old[0].Health.Start() // gossip would report the spares' addresses
+		must.Do(t, old[0].Stage(t.Context(), steps))
+		old[0].ApplyPlan(t, must.Get(old[0].Plan(t.Context()))(t))
+		time.Sleep(10 * time.Second)
+		for _, n := range old {
+			n.Stop()
+		}
+
+		for _, n := range spares {
+			restartWithOffset(t, c, n, -time.Hour)
+			n.SetClockOffset(0)
+		}
+		time.Sleep(30 * time.Second)
+
+		if resets := countResets(t, spares[0], &consumer.Cursor); resets != 1 {
+			t.Errorf("%d resets, want 1, because no log has the delete", resets)
+		}
+	})
+}
+
+// An idle node dates the start of its log by a wall clock that is ahead, and restarts with the right time. Feeds can follow
+// that log, and do not reset at the next restart either.
+func TestLogStart_StaysAfterCorrection(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, _ := c.CreateLoggedKey(t, ring.PolicyLWW)
+		operator, fast := c.Nodes[0], c.Nodes[2]
+		must.Get(operator.Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+		must.Get(operator.Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{W: request.All}))(t)
+		c.AwaitCollected(t, key)
+		time.Sleep(time.Minute)
+
+		// The log starts anew when a majority of the replicas has been removed.
+		fast.SetClockOffset(time.Hour)
+		expelNode(t, c, c.Nodes[4], operator)
+		time.Sleep(time.Minute)
+		expelNode(t, c, c.Nodes[3], operator)
+		time.Sleep(2 * time.Second)
+
+		var cursor string
+		for _, restart := range []string{"first", "second"} {
+			restartWithOffset(t, c, fast, 0)
+			time.Sleep(3 * time.Minute)
+			if resets := countResets(t, operator, &cursor); resets != 0 {
+				t.Errorf("the feed has %d resets after the %s restart", resets, restart)
+			}
+		}
+	})
+}
+
+// restartWithOffset stops a node, sets its clock, and starts it again.
+func restartWithOffset(t *testing.T, c *nodetest.Cluster, n *nodetest.Node, offset time.Duration) {
+	t.Helper()
+	state := n.Agent.ClusterState()
+	n.Stop()
+	n.SetClockOffset(offset)
+	n.OpenStore(t, n.Machine.Disk)
+	must.Do(t, n.Store.Install(state))
+	c.StartNode(n)
+	must.Do(t, n.Agent.Adopt(t.Context(), state.Raw()))
+}
+
+// countResets resumes the feed of bucket "b" on n, and reads it until it is idle or has reset five times.
+func countResets(t *testing.T, n *nodetest.Node, cursor *string) (resets int) {
+	t.Helper()
+	feed := must.Get(n.Watch("b", request.ChangeOptions{Since: *cursor, Renewals: true}))(t)
+	defer feed.Close()
+
+	for resets < 5 {
+		events := must.Get(feed.Next(t.Context(), 8*time.Second))(t)
+		if len(events) == 0 {
+			break
+		}
+		if events[0].Reset {
+			resets++
+		}
+	}
+	*cursor = feed.Cursor()
+	return resets
+}
