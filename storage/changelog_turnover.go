@@ -159,13 +159,16 @@ func (cs *Changes) installTurnover(d *ring.State) {
 // A late record of another member is dated by that member's clock, which may be ahead of ours. No reader can have a position
 // in a log that starts in the future, so every feed would reset again and again until then. The limit spares no reader a
 // reset that it needs: a Read that has not seen t has returned an earlier position, because logStart takes the same lock.
+// The events must keep their times, because a reader can pass an earlier present in our log without having read the record.
 func (cs *Changes) publishTurnover(t *turnover) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
+	// The start never moves back. It can be after the present if 0.12.0 has saved it, and our wall clock is now behind.
+	previous := cs.turnover.Load()
 	present := max(cs.clock.hybrid.Now().Next(), causal.StampOf(cs.clock.Time()))
-	t.CompleteSince = min(t.CompleteSince, present)
-	t.Changes.CompleteSince = min(t.Changes.CompleteSince, present)
+	t.CompleteSince = max(previous.CompleteSince, min(t.CompleteSince, present))
+	t.Changes.CompleteSince = max(previous.ofChangeLogs().CompleteSince, min(t.Changes.CompleteSince, present))
 	cs.turnover.Store(t)
 }
 

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"encoding/json"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -71,4 +73,25 @@ func (e clockErrors) checkLogStarts(t *testing.T) {
 		}
 		must.Do(t, s.Close())
 	}
+}
+
+// Release 0.12.0 saves a start without a bound of the clock that covers it. A store that opens on a slow clock must keep that
+// start when the members change.
+func TestTurnover_SlowClockKeepsStartBeyondBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &rolloutStore{Store: openTestStore(t, vfs.NewMem(), Options{}), t: t}
+		start := causal.StampOf(time.Now().Add(time.Hour))
+		saved := turnover{Members: []ring.NodeID{s.NodeID(), 101, 102}, Replicas: 3, replacements: replacements{CompleteSince: start}}
+		must.Do(t, s.Meta.put(t.Context(), metaTurnover, must.Get(json.Marshal(saved))(t)))
+
+		for _, others := range [][]ring.NodeID{{101, 102, 103}, {104, 105}} {
+			s.install(nil, append(others, s.NodeID())...)
+			for _, number := range []uint64{1, 1 | logFlagExpiries} {
+				if got := s.Changes.CompleteSince(number); got != start {
+					t.Errorf("with the members %v, log %#x starts at %v, want %v", others, number, got.Time(), start.Time())
+				}
+			}
+		}
+		must.Do(t, s.Close())
+	})
 }

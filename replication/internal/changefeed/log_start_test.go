@@ -85,6 +85,45 @@ func TestLogStart_StaysAfterCorrection(t *testing.T) {
 	})
 }
 
+// A consumer starts while the only replica of a write is cut off. The other two replicas, whose clocks are ahead, log the write
+// late and leave one after the other. In between, the consumer passes the first removal in every log but the second replica's.
+// It must reset, because no remaining log has the write after its positions.
+func TestLogStart_ReaderBetweenRemovals(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, p := c.CreateLoggedKey(t, ring.PolicyLWW)
+		first, second, writer, serving := p[0], p[1], p[2], p[4]
+		first.SetClockOffset(25 * time.Second)
+		second.SetClockOffset(25 * time.Second)
+		time.Sleep(2 * time.Minute)
+
+		c.IsolateAndMarkDown(writer, c.Except(writer)...)
+		must.Get(writer.Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: 1}))(t)
+		time.Sleep(5 * time.Minute)
+		cursor := request.SinceStart
+		if resets := countResets(t, serving, &cursor); resets != 0 {
+			t.Fatalf("the new feed has %d resets", resets)
+		}
+
+		c.HealAround(writer, c.Except(writer)...)
+		must.Get(writer.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}))(t)
+		removeNode(t, first, writer, ring.Leaves)
+		time.Sleep(time.Minute)
+
+		c.Disconnect(serving, second)
+		if resets := countResets(t, serving, &cursor); resets != 0 {
+			t.Fatalf("%d resets before the second removal", resets)
+		}
+		c.Reconnect(serving, second)
+		time.Sleep(10 * time.Second)
+		removeNode(t, second, writer, ring.Leaves)
+		time.Sleep(5 * time.Minute)
+
+		if resets := countResets(t, serving, &cursor); resets != 1 {
+			t.Errorf("%d resets, want 1", resets)
+		}
+	})
+}
+
 // restartWithOffset stops a node, sets its clock, and starts it again.
 func restartWithOffset(t *testing.T, c *nodetest.Cluster, n *nodetest.Node, offset time.Duration) {
 	t.Helper()

@@ -285,11 +285,17 @@ func TestFeed_ReadsMajorityDuringRebalance(t *testing.T) {
 func expelNode(t *testing.T, c *nodetest.Cluster, lost, operator *nodetest.Node) {
 	t.Helper()
 	lost.Stop()
+	removeNode(t, lost, operator, ring.Expelled)
+}
+
+// removeNode starts the removal of a member, and waits for its end.
+func removeNode(t *testing.T, member, operator *nodetest.Node, how ring.Going) {
+	t.Helper()
 	must.Get(operator.Agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
-		return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: lost.Self, Going: ring.Expelled})
+		return state.ApplySteps(ring.Step{Verb: ring.VerbRemove, Node: member.Self, Going: how})
 	}))(t)
 
-	for began := time.Now(); operator.Agent.ClusterState().IsMember(lost.Self); time.Sleep(time.Second) {
+	for began := time.Now(); operator.Agent.ClusterState().IsMember(member.Self); time.Sleep(time.Second) {
 		if time.Since(began) > 10*time.Minute {
 			t.Fatal("the node is still a member")
 		}
