@@ -72,6 +72,7 @@ func TestCache_KeepsValuesThatAreRead(t *testing.T) {
 // The cache grows into the memory limit, and gives the memory back when the rest of the heap needs it.
 func TestGrow_FollowsRestOfHeap(t *testing.T) {
 	const initial, spare = 8 << 20, 64 << 20
+	runtime.GC() // the live heap is that of the last collection, which may have run in an earlier test
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(minHeadroom + spare))
 	stop := make(chan struct{})
 	defer close(stop)
