@@ -288,14 +288,7 @@ func TestFeed_LogStartFromCorrectedClock(t *testing.T) {
 	nodetest.RunWithDisks(t, 5, disks.NewDisk, func(t *testing.T, c *nodetest.Cluster) {
 		key, _ := c.CreateLoggedKey(t, ring.PolicyLWW)
 		operator, fast := c.Nodes[0], c.Nodes[2]
-		time.Sleep(time.Minute)
-
-		// The log starts anew when a majority of the replicas has been removed.
-		fast.SetClockOffset(time.Hour)
-		expelNode(t, c, c.Nodes[4], operator)
-		time.Sleep(time.Minute)
-		expelNode(t, c, c.Nodes[3], operator)
-		time.Sleep(2 * time.Second)
+		startLogOnFastClock(t, c, fast, operator)
 
 		image := disks.SyncedImage(2)
 		fast.SetClockOffset(0)

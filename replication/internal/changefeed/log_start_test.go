@@ -65,14 +65,7 @@ func TestLogStart_StaysAfterCorrection(t *testing.T) {
 		must.Get(operator.Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
 		must.Get(operator.Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{W: request.All}))(t)
 		c.AwaitCollected(t, key)
-		time.Sleep(time.Minute)
-
-		// The log starts anew when a majority of the replicas has been removed.
-		fast.SetClockOffset(time.Hour)
-		expelNode(t, c, c.Nodes[4], operator)
-		time.Sleep(time.Minute)
-		expelNode(t, c, c.Nodes[3], operator)
-		time.Sleep(2 * time.Second)
+		startLogOnFastClock(t, c, fast, operator)
 
 		var cursor string
 		for _, restart := range []string{"first", "second"} {
@@ -122,6 +115,19 @@ func TestLogStart_ReaderBetweenRemovals(t *testing.T) {
 			t.Errorf("%d resets, want 1", resets)
 		}
 	})
+}
+
+// startLogOnFastClock sets an idle node's clock an hour ahead, and expels the last two of five nodes. They count as a majority
+// of the replicas, so the node's log starts anew.
+func startLogOnFastClock(t *testing.T, c *nodetest.Cluster, fast, operator *nodetest.Node) {
+	t.Helper()
+	time.Sleep(time.Minute)
+	fast.SetClockOffset(time.Hour)
+
+	expelNode(t, c, c.Nodes[4], operator)
+	time.Sleep(time.Minute)
+	expelNode(t, c, c.Nodes[3], operator)
+	time.Sleep(2 * time.Second)
 }
 
 // restartWithOffset stops a node, sets its clock, and starts it again.
