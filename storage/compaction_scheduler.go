@@ -1,10 +1,21 @@
 package storage
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"context"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// slotPollInterval is the interval of the ticker in Pebble's default scheduler.
+const slotPollInterval = 100 * time.Millisecond
 
 // compactionScheduler is Pebble's default scheduler without its ticker, which wakes an idle process ten times a second.
-// The ticker only notices that a growing backlog allows a further concurrent compaction. We check that after each flush,
-// and the embedded scheduler does whenever a compaction ends.
+// The ticker only notices that a further concurrent compaction is allowed, because of a growing backlog or a manual
+// compaction. We check that after each flush and while a manual compaction is in flight, and the embedded scheduler does
+// whenever a compaction ends.
 type compactionScheduler struct {
 	*pebble.ConcurrencyLimitScheduler
 }
@@ -19,5 +30,15 @@ func (s compactionScheduler) UpdateGetAllowedWithoutPermission() {
 	// caller holds. Unregister waits for the goroutine if it has begun to use the database.
 	if granted, grant := s.TrySchedule(); granted {
 		go grant.Done()
+	}
+}
+
+// pollForSlots starts the waiting compactions for which a slot becomes free, until ctx is done. Once a compaction has had
+// to wait, Pebble requests no slot for later ones, so it would not notice the slot that a manual compaction adds.
+func (s compactionScheduler) pollForSlots(ctx context.Context) {
+	for clock.Sleep(ctx, clock.System{}, slotPollInterval) == nil {
+		if granted, grant := s.TrySchedule(); granted {
+			grant.Done() // on this goroutine, so that calls do not accumulate while a write to the manifest is stalled
+		}
 	}
 }

@@ -20,6 +20,7 @@ type database struct {
 	cacheBytes int64       // size of the block cache
 	bloom      bloomHeuristic
 	loads      loadLimiter
+	scheduler  compactionScheduler
 
 	rangeDeletes      atomic.Int64 // calls of deleteRange since flushRangeDeletes last started a flush
 	manualCompactions atomic.Int32 // calls of compact in flight
@@ -29,6 +30,10 @@ type database struct {
 func (d *database) compact(ctx context.Context, start, end []byte) error {
 	d.manualCompactions.Add(1)
 	defer d.manualCompactions.Add(-1)
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go d.scheduler.pollForSlots(ctx) // Pebble's Close waits for it, if it has begun to use the database
 	return d.pebble.Compact(ctx, start, end, false)
 }
 

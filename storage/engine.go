@@ -50,7 +50,12 @@ func newEngine(dir string, opts Options) *engine {
 		counters: &Counters{}, gate: newCallGate(), workers: workerpool.Pool{MaxIdle: maxIdleWorkers}, closing: make(chan struct{}),
 	}
 	e.fault = disk.NewFault(e.handleFailure)
-	e.db = &database{fault: e.fault, cacheBytes: blockCacheBytes(opts.CacheBytes), loads: loadLimiter{largeSem: newSemaphore()}}
+	e.db = &database{
+		fault:      e.fault,
+		cacheBytes: blockCacheBytes(opts.CacheBytes),
+		loads:      loadLimiter{largeSem: newSemaphore()},
+		scheduler:  newCompactionScheduler(),
+	}
 	return e
 }
 

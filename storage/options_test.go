@@ -187,45 +187,66 @@ func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 	})
 }
 
-// Without a backlog, a manual compaction does not wait for another compaction to end.
+// Without a backlog, a manual compaction does not wait for another compaction to end. Pebble takes different paths,
+// depending on whether that one has had to wait for its own slot.
 func TestOptions_ManualCompactionDoesNotWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fs := newFaultyFS(vfs.NewMem())
-		s := openTestStore(t, fs, Options{CacheBytes: 64 << 20, manualCompactions: true})
+	for name, others := range map[string]int{"other started at once": 1, "other was queued": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { checkManualCompactionAfter(t, others) })
+		})
+	}
+}
 
-		// Each key is in two sstables, so that its compaction must write a new one.
-		stalledKey := []byte{0xfe, 1}
-		otherKey := []byte{0xfe, 3}
-		for _, key := range [][]byte{stalledKey, otherKey, stalledKey, otherKey} {
-			must.Do(t, s.db.pebble.Set(key, []byte("value"), pebble.NoSync))
+// checkManualCompactionAfter requests some compactions at once, and runs a manual one while the last of them is stalled.
+func checkManualCompactionAfter(t *testing.T, others int) {
+	fs := newFaultyFS(vfs.NewMem())
+	s := openTestStore(t, fs, Options{CacheBytes: 64 << 20, manualCompactions: true})
+
+	// Each key is in two sstables, so that its compaction must write a new one.
+	key := func(i int) []byte { return []byte{0xfe, byte(i)} }
+	for range 2 {
+		for i := range others + 1 {
+			must.Do(t, s.db.pebble.Set(key(i), []byte("value"), pebble.NoSync))
 			must.Do(t, s.db.pebble.Flush())
 		}
+	}
+	time.Sleep(time.Second) // each flush briefly takes a slot
 
-		// Stall a compaction that, like an automatic one, has no slot of its own.
-		var isStalled atomic.Bool
-		release := make(chan struct{})
-		fs.inject(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && !isStalled.Swap(true) {
-				<-release
-			}
-			return nil
-		})
-		stalled := make(chan error)
-		go func() { stalled <- s.db.pebble.Compact(t.Context(), stalledKey, []byte{0xfe, 2}, false) }()
-		time.Sleep(time.Second)
-		if !isStalled.Load() {
-			t.Error("the first compaction has created no sstable")
+	// Stall the other compactions. Like automatic ones, they have no slot of their own.
+	var started atomic.Int64
+	release := make(chan struct{})
+	fs.inject(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && started.Add(1) <= int64(others) {
+			<-release
 		}
-
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-		if err := s.db.compact(ctx, otherKey, []byte{0xfe, 4}); err != nil {
-			t.Errorf("the manual compaction has waited for the other one: %v", err)
-		}
-
-		close(release)
-		must.Do(t, <-stalled)
+		return nil
 	})
+	results := make(chan error, others)
+	for i := range others {
+		go func() { results <- s.db.pebble.Compact(t.Context(), key(i), successor(key(i)), false) }()
+	}
+
+	// Let all but the last one end.
+	for i := range others {
+		if i > 0 {
+			release <- struct{}{}
+		}
+		time.Sleep(time.Second)
+		if got := started.Load(); got != int64(i+1) {
+			t.Errorf("%d compactions have started after %d have ended", got, i)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	if err := s.db.compact(ctx, key(others), successor(key(others))); err != nil {
+		t.Errorf("the manual compaction has waited for the other one: %v", err)
+	}
+
+	close(release)
+	for range others {
+		must.Do(t, <-results)
+	}
 }
 
 // A store with 2,400 sstables, which is about 100 GiB, keeps them all open under the systemd unit's limit.
