@@ -19,6 +19,7 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/workload"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // Options configures a drill.
@@ -277,12 +278,7 @@ func shopWorkload(bucket string) workload.Options {
 
 // sleep waits for d or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	_ = clock.Sleep(ctx, clock.System{}, d) // its only error is that ctx is done, which the caller's next step notices
 }
 
 // latencySlack is how much p99 latency may rise during a fault without failing a check, because a busy host can cause
