@@ -34,7 +34,12 @@ func (d *database) compact(ctx context.Context, start, end []byte) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go d.scheduler.pollForSlots(ctx) // Pebble's Close waits for it, if it has begun to use the database
-	return d.pebble.Compact(ctx, start, end, false)
+
+	err := d.pebble.Compact(ctx, start, end, false)
+	if ctx.Err() != nil {
+		d.scheduler.hasCanceled.Store(true)
+	}
+	return err
 }
 
 // get returns a copy of the value of key, or nil if there is none.

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
@@ -185,68 +184,6 @@ func TestOptions_OneCompactionWithoutBacklog(t *testing.T) {
 			t.Errorf("while space is low, %d of 8 compactions may run", got)
 		}
 	})
-}
-
-// Without a backlog, a manual compaction does not wait for another compaction to end. Pebble takes different paths,
-// depending on whether that one has had to wait for its own slot.
-func TestOptions_ManualCompactionDoesNotWait(t *testing.T) {
-	for name, others := range map[string]int{"other started at once": 1, "other was queued": 2} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { checkManualCompactionAfter(t, others) })
-		})
-	}
-}
-
-// checkManualCompactionAfter requests some compactions at once, and runs a manual one while the last of them is stalled.
-func checkManualCompactionAfter(t *testing.T, others int) {
-	fs := newFaultyFS(vfs.NewMem())
-	s := openTestStore(t, fs, Options{CacheBytes: 64 << 20, manualCompactions: true})
-
-	// Each key is in two sstables, so that its compaction must write a new one.
-	key := func(i int) []byte { return []byte{0xfe, byte(i)} }
-	for range 2 {
-		for i := range others + 1 {
-			must.Do(t, s.db.pebble.Set(key(i), []byte("value"), pebble.NoSync))
-			must.Do(t, s.db.pebble.Flush())
-		}
-	}
-	time.Sleep(time.Second) // each flush briefly takes a slot
-
-	// Stall the other compactions. Like automatic ones, they have no slot of their own.
-	var started atomic.Int64
-	release := make(chan struct{})
-	fs.inject(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && started.Add(1) <= int64(others) {
-			<-release
-		}
-		return nil
-	})
-	results := make(chan error, others)
-	for i := range others {
-		go func() { results <- s.db.pebble.Compact(t.Context(), key(i), successor(key(i)), false) }()
-	}
-
-	// Let all but the last one end.
-	for i := range others {
-		if i > 0 {
-			release <- struct{}{}
-		}
-		time.Sleep(time.Second)
-		if got := started.Load(); got != int64(i+1) {
-			t.Errorf("%d compactions have started after %d have ended", got, i)
-		}
-	}
-
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	if err := s.db.compact(ctx, key(others), successor(key(others))); err != nil {
-		t.Errorf("the manual compaction has waited for the other one: %v", err)
-	}
-
-	close(release)
-	for range others {
-		must.Do(t, <-results)
-	}
 }
 
 // A store with 2,400 sstables, which is about 100 GiB, keeps them all open under the systemd unit's limit.

@@ -1,0 +1,110 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hengedb/henge/internal/must"
+)
+
+// Without a backlog, a manual compaction does not wait for another compaction to end. Pebble takes different paths,
+// depending on whether that one has had to wait for its own slot.
+func TestManualCompaction_DoesNotWait(t *testing.T) {
+	for name, others := range map[string]int{"other started at once": 1, "other was queued": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, resume := openWithStalledCompaction(t, others)
+				defer resume()
+
+				if err := compactKeyWithin(t.Context(), s, others, 5*time.Second); err != nil {
+					t.Errorf("the manual compaction has waited for the other one: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// Pebble panics if it gets a slot for a manual compaction that was canceled while it waited.
+func TestManualCompaction_FollowsCanceledOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, resume := openWithStalledCompaction(t, 1)
+
+		// The first one gets no slot, as when large blocks limit the store to one compaction.
+		s.db.manualCompactions.Add(-1)
+		if err := compactKeyWithin(t.Context(), s, 1, time.Second); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the compaction without a slot has returned %v", err)
+		}
+		s.db.manualCompactions.Add(1)
+
+		time.AfterFunc(time.Second, resume)
+		must.Do(t, compactKeyWithin(t.Context(), s, 1, 5*time.Second))
+	})
+}
+
+func compactionKey(i int) []byte { return []byte{0xfe, byte(i)} }
+
+func compactKeyWithin(ctx context.Context, s *Store, i int, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return s.db.compact(ctx, compactionKey(i), successor(compactionKey(i)))
+}
+
+// openWithStalledCompaction requests compactions of the first n keys at once, and stalls the last one to start until resume
+// is called. Like automatic compactions, they have no slot of their own. Key n is left for the caller to compact.
+func openWithStalledCompaction(t *testing.T, n int) (s *Store, resume func()) {
+	fs := newFaultyFS(vfs.NewMem())
+	s = openTestStore(t, fs, Options{CacheBytes: 64 << 20, manualCompactions: true})
+
+	// Each key is in two sstables, so that its compaction must write a new one.
+	for range 2 {
+		for i := range n + 1 {
+			must.Do(t, s.db.pebble.Set(compactionKey(i), []byte("value"), pebble.NoSync))
+			must.Do(t, s.db.pebble.Flush())
+		}
+	}
+	time.Sleep(time.Second) // each flush briefly takes a slot
+
+	var started atomic.Int64
+	release := make(chan struct{})
+	fs.inject(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && started.Add(1) <= int64(n) {
+			<-release
+		}
+		return nil
+	})
+	results := make(chan error, n)
+	for i := range n {
+		go func() {
+			results <- s.db.pebble.Compact(t.Context(), compactionKey(i), successor(compactionKey(i)), false)
+		}()
+	}
+
+	// Let all but the last one end.
+	for i := range n {
+		if i > 0 {
+			release <- struct{}{}
+		}
+		time.Sleep(time.Second)
+		if got := started.Load(); got != int64(i+1) {
+			t.Errorf("%d compactions have started after %d have ended", got, i)
+		}
+	}
+
+	return s, func() {
+		close(release)
+		for range n {
+			if err := <-results; err != nil {
+				t.Errorf("another compaction has failed: %v", err)
+			}
+		}
+	}
+}
