@@ -164,9 +164,15 @@ func (cs *Changes) publishTurnover(t *turnover) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
-	// The start never moves back. It can be after the present if 0.12.0 has saved it, and our wall clock is now behind.
+	// The present is the latest time that our own clocks have shown, which includes the dates of the linearizable events.
+	// Those are ahead of both clocks if 0.12.0 has saved them, and our wall clock is now behind.
 	previous := cs.turnover.Load()
 	present := max(cs.clock.hybrid.Now().Next(), causal.StampOf(cs.clock.Time()))
+	for _, at := range previous.Linearizable.Events {
+		present = max(present, at)
+	}
+
+	// The start never moves back, even if an earlier release has saved one that is after the present.
 	t.CompleteSince = max(previous.CompleteSince, min(t.CompleteSince, present))
 	t.Changes.CompleteSince = max(previous.ofChangeLogs().CompleteSince, min(t.Changes.CompleteSince, present))
 	cs.turnover.Store(t)

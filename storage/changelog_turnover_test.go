@@ -95,3 +95,24 @@ func TestTurnover_SlowClockKeepsStartBeyondBound(t *testing.T) {
 		must.Do(t, s.Close())
 	})
 }
+
+// Release 0.12.0 saves its events without such a bound too. One that becomes the start on a slow clock must keep its time.
+func TestTurnover_SlowClockKeepsEventBeyondBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &rolloutStore{Store: openTestStore(t, vfs.NewMem(), Options{}), t: t}
+		event := causal.StampOf(time.Now().Add(time.Hour))
+		one := replacements{Events: []causal.Stamp{event}}
+		saved := turnover{Members: []ring.NodeID{s.NodeID(), 101, 102, 103, 104}, Replicas: 3, replacements: one, Changes: &one, Linearizable: one}
+		must.Do(t, s.Meta.put(t.Context(), metaTurnover, must.Get(json.Marshal(saved))(t)))
+
+		for _, others := range [][]ring.NodeID{{102, 103, 104}, {103, 104}} {
+			s.install(nil, append(others, s.NodeID())...)
+			for _, number := range []uint64{1, 1 | logFlagExpiries} {
+				if got := s.Changes.CompleteSince(number); got != event {
+					t.Errorf("with the members %v, log %#x starts at %v, want %v", others, number, got.Time(), event.Time())
+				}
+			}
+		}
+		must.Do(t, s.Close())
+	})
+}
