@@ -48,16 +48,6 @@ type Work struct {
 	Quarantine  *repair.Quarantiner
 	Workers     background.Workers // every worker of the node, to start, wake and stop them together
 
-	// Deprecated: Use AntiEntropy.
-	Exchange *antientropy.Syncer
-	// Deprecated: Use BucketPurge.
-	Sweep *gc.BucketPurger
-	// Deprecated: Use GC.
-	Reap *gc.Collector
-	// Deprecated: Use TableRepair.
-	Heal *repair.TableRepairer
-	// Deprecated: Use Quarantine.
-	Fence *repair.Quarantiner
 }
 
 func newWork(o *Options, p *peers.Peers, r *replica.Replica, leases *lease.Grantor, t *datapath.ClusterClock) *Work {
@@ -100,7 +90,6 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, leases *lease.Grant
 		Store: o.Store, Cluster: quarantineEnv{p, w.Transfer, wake}, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
 	})
 
-	w.setDeprecatedFields()
 	return w
 }
 

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // bruteForce is a reference for Assign, written from its specification rather than its code. It enumerates all layouts

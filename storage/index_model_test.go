@@ -18,7 +18,7 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )

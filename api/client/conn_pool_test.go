@@ -24,7 +24,7 @@ import (
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

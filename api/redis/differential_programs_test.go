@@ -12,7 +12,7 @@ import (
 
 	"github.com/hengedb/henge/api/redis/internal/script"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // Programs that are generated over the whole grammar of Lua have the same values and side effects, in the same order,

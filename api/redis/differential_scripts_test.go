@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // A node and a real redis-server give the same replies to the scripts in testdata/scripts.lua and to random ones, and

@@ -18,7 +18,7 @@ import (
 
 	"github.com/hengedb/henge/api/redis"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // A node and a real redis-server give the same replies to random commands, including malformed ones. The generator

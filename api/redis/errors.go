@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
-	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/api/redis/internal/resp"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )

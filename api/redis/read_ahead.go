@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/api/redis/internal/resp"
 )
 
 // readAheadDelay is how long a write must block before the connection reads ahead.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // raceCommands sends each command on a separate client before it reads any reply.

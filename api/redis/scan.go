@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/api/redis/internal/resp"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

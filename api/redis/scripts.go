@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/redis/internal/resp"
 	"github.com/hengedb/henge/api/redis/internal/script"
-	"github.com/hengedb/henge/api/redis/resp"
 )
 
 // A script is one operation on its key. The node that receives it replaces a digest by the source, so the key's

@@ -7,12 +7,13 @@ import (
 	"syscall"
 
 	"github.com/hengedb/henge/cmd/internal/timerslack"
+	"github.com/hengedb/henge/jepsen"
 )
 
 func main() {
 	timerslack.Relax()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, os.Args[1:], outputStreams{out: os.Stdout, err: os.Stderr})
+	code := jepsen.Main(ctx)
 	stop()
 	os.Exit(code)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/jepsen/lab"
-	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/replication/rpc/memnet"
 	"github.com/hengedb/henge/ring"
 )

@@ -21,7 +21,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/ring"
 )
 

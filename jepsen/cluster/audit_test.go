@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/cluster"
+	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"

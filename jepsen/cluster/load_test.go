@@ -12,10 +12,10 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/cluster"
-	"github.com/hengedb/henge/jepsen/history"
-	"github.com/hengedb/henge/jepsen/workload"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/history"
+	"github.com/hengedb/henge/jepsen/internal/workload"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -16,10 +16,10 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/jepsen/internal/capture"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/lab"
-	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // sellSeats is the service of the example in docs/go.md, with the given kind of bucket.

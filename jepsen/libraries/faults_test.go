@@ -15,9 +15,9 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
-	"github.com/hengedb/henge/jepsen/nemesis"
-	"github.com/hengedb/henge/jepsen/nemesis/link"
-	"github.com/hengedb/henge/jepsen/nemesis/tap"
+	"github.com/hengedb/henge/jepsen/internal/nemesis"
+	"github.com/hengedb/henge/jepsen/internal/nemesis/link"
+	"github.com/hengedb/henge/jepsen/internal/nemesis/tap"
 	"github.com/ulule/limiter/v3"
 )
 

@@ -51,7 +51,7 @@
 //	file: storage/causal/object.go
 //	-!seen.Context.Covers(o.Siblings[i].Dot)
 //	+!o.Context.Covers(o.Siblings[i].Dot)
-//	catcher: ./jepsen/internal/combined TestSimulation_Swarm HENGE_SEED=1
+//	catcher: ./jepsen/combined TestSimulation_Swarm HENGE_SEED=1
 //	says: lost: invalid
 //	quick: yes
 //

@@ -19,7 +19,7 @@ const (
 	simulationRotationSize = 2
 )
 
-func isCaughtBySimulation(m Mutant) bool { return m.Package == "./jepsen/lab" }
+func isCaughtBySimulation(m Mutant) bool { return m.Package == "./jepsen/internal/sim" }
 
 // usesChance matches the source of a test that draws random input or lets goroutines race.
 var usesChance = regexp.MustCompile(`\b(property|rapid|seeds|rand)\.|\.Go\(`)
@@ -99,12 +99,12 @@ func TestRotation_ReachesEveryEligibleMutant(t *testing.T) {
 
 func TestRotation_LeavesOutRandomizedCatchers(t *testing.T) {
 	got := eligibleForRotation(t, moduleRoot(t), []Mutant{
-		{Package: "./jepsen/lab", Run: "TestSimulation_Swarm"},
+		{Package: "./jepsen/internal/sim", Run: "TestSimulation_Swarm"},
 		{Package: "./storage/causal", Run: "TestJoin_IsSemilattice"},
 		{Package: "./storage", Run: "TestRecall_NeverStale"},
 		{Package: "./jepsen/mutants", Run: "TestLoad_ParsesAllFields"},
 	})
-	if len(got) != 2 || got[0].Package != "./jepsen/lab" || got[1].Package != "./jepsen/mutants" {
+	if len(got) != 2 || got[0].Package != "./jepsen/internal/sim" || got[1].Package != "./jepsen/mutants" {
 		t.Errorf("eligible: %+v", got)
 	}
 }

@@ -26,7 +26,7 @@ func TestMutants_FoundBySimulation(t *testing.T) {
 		t.Fatal("HENGE_MUTANTS matches no mutant")
 	}
 	for i := range rows {
-		rows[i].Package = "./jepsen/internal/combined"
+		rows[i].Package = "./jepsen/combined"
 		rows[i].Run = cmp.Or(os.Getenv("HENGE_MUTANT_TEST"), "TestSimulation_Combined")
 		rows[i].Want = ": invalid"
 	}

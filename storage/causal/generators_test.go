@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 )
 
 // The value ranges are small so that generated objects often collide.

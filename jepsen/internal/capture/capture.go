@@ -19,8 +19,8 @@ import (
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/source"
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
 )
 
 // The environment variables.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/backup"
-	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 

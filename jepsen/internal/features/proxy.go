@@ -16,8 +16,8 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 

@@ -2,7 +2,7 @@ package features
 
 import (
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
 )
 
 // A checker that judges nothing passes, so each counts the operations that it has judged and those that it has exempted.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/internal/checker"
 )
 
 // ExpiringPrefix begins the keys of the documents that expire as a whole during the run. Nothing is removed from them.

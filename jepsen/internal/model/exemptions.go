@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/evidence"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
 )

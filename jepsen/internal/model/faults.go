@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/replication"
 )
 

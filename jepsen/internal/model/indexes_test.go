@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 func idWithColor(color string) string {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/storage/causal"
 )
 

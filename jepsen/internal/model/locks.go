@@ -3,7 +3,7 @@ package model
 import (
 	"fmt"
 
-	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/internal/checker"
 )
 
 // checkLocks checks that fencing tokens grow and that leases do not overlap.

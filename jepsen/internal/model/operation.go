@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // Never is the expiry of a value without a TTL.

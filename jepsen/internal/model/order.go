@@ -3,9 +3,9 @@ package model
 import (
 	"slices"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // isOrdered reports whether a write follows the earlier ones that its quorum has found, whatever the clocks show, and

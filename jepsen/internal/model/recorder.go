@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // anomaly is a violation that a client noticed by itself.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // isRevivedReplay reports whether a proxy has replayed a completed write within a deadline that a backward step of the

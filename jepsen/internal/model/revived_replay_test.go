@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // replayHistory is a put with a deadline of five seconds, further puts, a replay of the first, and a read that returns

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // DocumentEdit is the effect of a write on a single server. It describes a document by its leaves: the path and value of

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/checker"
+	"github.com/hengedb/henge/jepsen/internal/history"
 )
 
 // The checker requires the result of a single server, unless a write had no majority or an unknown outcome.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/evidence"
 )
 
 func clockFault(from, to, offset float64) []evidence.Fault {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/internal/checker"
 )
 
 // checkCounters checks that increments are atomic: no result repeats, and the final value counts each acknowledged command

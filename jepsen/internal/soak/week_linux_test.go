@@ -20,8 +20,8 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/internal/sim"
 	"github.com/hengedb/henge/jepsen/internal/slowpoll"
-	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/ring"
 )
@@ -62,14 +62,14 @@ func TestSoak_EightGracePeriods(t *testing.T) {
 	})
 }
 
-// virtualCluster runs nodes in virtual time on the lab's network. Unlike a lab.Lab, it gives them real directories, so
+// virtualCluster runs nodes in virtual time on the lab's network. Unlike a sim.Lab, it gives them real directories, so
 // that their files are counted as open files and not as heap.
 type virtualCluster struct {
 	t       *testing.T
 	dir     string
-	network *lab.Network
-	members *lab.Table
-	hosts   [nodeCount]*lab.Host
+	network *sim.Network
+	members *sim.Table
+	hosts   [nodeCount]*sim.Host
 	nodes   [nodeCount]*henge.Node // nil while stopped
 	client  *client.Client
 }
@@ -80,8 +80,8 @@ func simulate(t *testing.T, test func(*testing.T, *virtualCluster)) {
 
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // lets outstanding timers fire
-		c := &virtualCluster{t: t, dir: t.TempDir(), network: lab.NewNetwork(1)}
-		c.members = lab.NewTable(c.network, 1, 5*time.Second)
+		c := &virtualCluster{t: t, dir: t.TempDir(), network: sim.NewNetwork(1)}
+		c.members = sim.NewTable(c.network, 1, 5*time.Second)
 
 		var urls []string
 		for i := range nodeCount {

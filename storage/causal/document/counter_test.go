@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/storage/causal"
 )
 

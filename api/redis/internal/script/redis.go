@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/api/redis/internal/resp"
 )
 
 // redisLibrary returns the table "redis". Replication needs no control by scripts, and their log messages may contain

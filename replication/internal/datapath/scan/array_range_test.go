@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/internal/seeds"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"

@@ -1,0 +1,2 @@
+// Package cli implements the command jepsen.
+package cli
