@@ -7,29 +7,54 @@ import (
 	"testing"
 )
 
-// buildDir is the temporary directory of the binary that Built returns, or empty if none was built.
-var buildDir string
-
-var buildOnce = sync.OnceValues(func() (path string, err error) {
-	if buildDir, err = os.MkdirTemp("", "henge-cluster-test-"); err != nil {
-		return "", err
-	}
-	return Build(context.Background(), buildDir)
-})
+// binaries holds what this test process has built.
+var binaries = struct {
+	mu    sync.Mutex // held during a build, so that parallel tests wait for one build
+	dirs  []string
+	paths map[Release]string // the empty Release is this version
+}{paths: make(map[Release]string)}
 
 // Built returns the path of the henge binary, which is built once per test process. The package's TestMain must call
 // Main to remove it.
 func Built(t testing.TB) string {
 	t.Helper()
-	path, err := buildOnce()
+	return buildOnce(t, "", Build)
+}
+
+// Built is like the function Built, but returns the release's binary. It fails the test if the clone lacks the commit.
+func (r Release) Built(t testing.TB) string {
+	t.Helper()
+	return buildOnce(t, r, r.Build)
+}
+
+func buildOnce(t testing.TB, r Release, build func(ctx context.Context, dir string) (string, error)) string {
+	t.Helper()
+	binaries.mu.Lock()
+	defer binaries.mu.Unlock()
+	if path, found := binaries.paths[r]; found {
+		return path
+	}
+
+	// The binary outlives the test that needs it first.
+	dir, err := os.MkdirTemp("", "henge-cluster-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
+	binaries.dirs = append(binaries.dirs, dir)
+
+	path, err := build(t.Context(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	binaries.paths[r] = path
 	return path
 }
 
-// Main runs the tests, removes the binary that Built created and returns the exit code.
+// Main runs the tests, removes the binaries that they have built and returns the exit code.
 func Main(m *testing.M) int {
-	defer func() { _ = os.RemoveAll(buildDir) }() // failing to clean up should not fail the tests
-	return m.Run()
+	code := m.Run()
+	for _, dir := range binaries.dirs {
+		_ = os.RemoveAll(dir) // failing to clean up should not fail the tests
+	}
+	return code
 }

@@ -32,17 +32,6 @@ func build(t *testing.T, source string) string {
 	return binary
 }
 
-// checkOut returns a directory with the source of a commit.
-func checkOut(t *testing.T, commit string) string {
-	dir := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), "bash", "-eo", "pipefail", "-c", `git archive "$0" | tar -x -C "$1"`, commit, dir)
-	cmd.Dir = repositoryRoot
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("check out %s, which needs the full git history: %v\n%s", commit, err, out)
-	}
-	return dir
-}
-
 // deployment is a cluster and the host from which it is operated.
 type deployment struct {
 	*site

@@ -10,15 +10,10 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 const repositoryRoot = "../.."
-
-// The release from which docs/upgrade.md upgrades.
-const (
-	previousCommit = "130b4a31" // 0.12.0
-	previousLevel  = 9
-)
 
 // snippets locates the code that the tests run. Each is the first code block of its page that matches the pattern, or
 // else the first such code span.
@@ -59,7 +54,7 @@ var (
 	consoleLine = regexp.MustCompile(`(?m)^ *\$ ((?:.*\\\n)*.*)`)
 
 	// substitutions moves the example addresses into the subnet of package tap, and fills in the placeholders.
-	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop", "=LEVEL", fmt.Sprint("=", previousLevel))
+	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop", "=LEVEL", fmt.Sprint("=", ring.MinLevel))
 )
 
 func readPage(t *testing.T, name string) string {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -23,7 +24,8 @@ func TestRunbooks_ClusterLifecycle(t *testing.T) {
 	must.SkipUnlessLong(t)
 	s := newSite(t, "nginx", "minio", "openssl")
 	current := build(t, repositoryRoot)
-	d := newDeployment(s, build(t, checkOut(t, previousCommit)))
+	previous := must.Get(cluster.PreviousRelease.Build(t.Context(), t.TempDir()))(t)
+	d := newDeployment(s, previous)
 
 	began := time.Now()
 	d.bootstrap()
@@ -97,7 +99,7 @@ func (d *deployment) upgrade(binary string) {
 	}
 	d.awaitStatus("the format level is held", func(s request.Status) bool {
 		isReported := s.HeldBack != "" || s.Level == ring.Level // not every release has a new level
-		return s.Level == previousLevel && isReported
+		return s.Level == ring.MinLevel && isReported
 	})
 
 	d.operator.run(manual(d.t, "release level"))
