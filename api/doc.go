@@ -23,6 +23,7 @@
 //	/v1/cluster/layout/plan              GET     effect of the staged steps
 //	/v1/cluster/layout/apply             POST    also pause, resume, revert, amend, force
 //	/v1/cluster/backup                   POST    records a complete backup
+//	/v1/cluster/upgrade/finalize         POST    raises the format level
 //	/v1/cluster/verify                   POST    compares the replicas of a partition
 //	/v1/node/governor                    GET PUT throttling of background work
 //	/v1/node/salvage                     GET     quarantined data; POST to paths below it

@@ -113,7 +113,7 @@ restores data prints a note if the environment or the file changes which data th
 	addGroup(root, "Use a cluster:", "use", a.putCommand(), a.getCommand(), a.mergeCommand(), a.deleteCommand(),
 		a.keysCommand(), a.lockCommand(), a.watchCommand(), a.explainCommand(), a.statusCommand())
 	addGroup(root, "Manage a cluster:", "setup", a.layoutCommand(), a.leaveCommand(), a.bucketCommand(), a.indexCommand(),
-		a.tokenCommand(), a.settingsCommand(), a.topCommand(), a.verifyCommand(), a.salvageCommand(), a.governorCommand())
+		a.tokenCommand(), a.settingsCommand(), a.topCommand(), a.verifyCommand(), a.salvageCommand(), a.governorCommand(), a.upgradeCommand())
 	addGroup(root, "Back up, import, export and benchmark:", "move", a.backupCommand(), a.restoreCommand(), a.importCommand(), a.exportCommand(), a.benchCommand())
 	root.AddCommand(a.versionCommand(), exitCodesTopic(), manCommand())
 	rejectUnknownTopics(root)

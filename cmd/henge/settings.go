@@ -264,7 +264,7 @@ func settingDescriptions() []settingHelp {
 		{"skew_ms", "60000", "maximum clock skew before a node rejects writes, in ms; at least 15000"},
 		{"plain_peers", "on", "nodes with a secret also accept peers and clients without TLS; off if the cluster was created with a secret"},
 		{"anonymous", "all", "rights of clients without a token: none, metrics, read or all; defaults to none while plain_peers is off"},
-		{"hold_level", "0", "highest format level that the cluster may move to in an upgrade; 0 means no limit"},
+		{"hold_level", "0", "highest format level that the cluster may rise to a day after an upgrade; 0 means no limit"},
 	}
 }
 

@@ -31,6 +31,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.DropBucket":       func() error { return n.DropBucket(ctx, "default") },
 		"Node.Err":              n.Err,
 		"Node.Explain":          func() error { return second(n.Explain(ctx, "default", "k")) },
+		"Node.FinalizeUpgrade":  func() error { return n.FinalizeUpgrade(ctx) },
 		"Node.ForceLayout":      func() error { return n.ForceLayout(ctx, nil, "") },
 		"Node.Leave":            func() error { return n.Leave(ctx) },
 		"Node.LeaveWith":        func() error { return n.LeaveWith(ctx, henge.LeaveOptions{}) },

@@ -17,10 +17,6 @@ const levelsDiffered = "nodes served at different format levels for a second"
 
 // Every guarantee holds below the current format level, and while only some nodes know that it has risen.
 func TestSimulation_Upgrade(t *testing.T) {
-	if ring.MinLevel == ring.Level {
-		t.Skip("this release has no format level of its own")
-	}
-
 	forced := preset{features.WithUpgrade: true, "isolation": true}
 	checkPreset(t, []string{levelsDiffered}, func(seed uint64) config { return drawShapedConfig(seed, shape{nodes: 3, replicas: 3}, forced) })
 }
@@ -35,7 +31,7 @@ func (c *config) drawUpgradeTime() time.Duration {
 	return draw.Pick(r, splits...).At + time.Millisecond
 }
 
-// upgrade removes the setting hold_level, and returns when all members have the current format level.
+// upgrade finalizes the upgrade, and returns when all members have the current format level.
 func (s *simulation) upgrade() {
 	time.Sleep(s.drawUpgradeTime())
 
@@ -43,13 +39,13 @@ func (s *simulation) upgrade() {
 	var err error
 	for began := s.Now(); s.ctx.Err() == nil && slices.ContainsFunc(s.lab.Members(), mayBeBelowLevel); time.Sleep(200 * time.Millisecond) {
 		if s.Now()-began > features.RepairTimeout {
-			s.AddAnomaly("recovers", nil, "the format level does not rise; the last change of hold_level returned %v", err)
+			s.AddAnomaly("recovers", nil, "the format level does not rise; the last request returned %v", err)
 			return
 		}
 
 		n := draw.Pick(r, s.lab.Members()...)
-		if p := n.Process(); p != nil && n.Serving() && s.inspector.node(n.Name()).ClusterState().Settings.HoldLevel != 0 {
-			err = s.releaseLevel(p)
+		if p := n.Process(); p != nil && n.Serving() && mayBeBelowLevel(n) {
+			err = s.finalizeUpgrade(p)
 		}
 	}
 }
@@ -59,15 +55,11 @@ func mayBeBelowLevel(n *sim.Node) bool {
 	return p == nil || p.Layout().Level < ring.Level
 }
 
-func (s *simulation) releaseLevel(p *henge.Node) error {
+func (s *simulation) finalizeUpgrade(p *henge.Node) error {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 
-	_, err := p.SetSettings(ctx, func(settings henge.Settings) (henge.Settings, error) {
-		settings.HoldLevel = 0
-		return settings, nil
-	})
-	return err
+	return p.FinalizeUpgrade(ctx)
 }
 
 // levelTransition returns when the first node had the current format level, and when the last one stopped serving below

@@ -1,5 +1,5 @@
 // Package released (not needed by applications) tests compatibility with the released versions of Henge. Programs
-// and scripts written for a release must keep working, and its data must remain readable.
+// and scripts that follow the last release's manual must keep working, and the data of all must remain readable.
 //
 //	version  commit   format level
 //	0.1.0    03579e3  1
@@ -18,8 +18,8 @@
 //
 // # Interfaces
 //
-// Each list has one line for everything that a script, a client or a dashboard can depend on. Lines
-// are never removed. The package that implements an interface enumerates it in a test and calls
+// Each list has one line for everything that a script, a client or a dashboard can depend on. A line
+// is removed only with an upgrade step in the changelog. The package that implements an interface enumerates it in a test and calls
 // [Check]:
 //
 //	lists/commands.txt      commands and flags, with types and defaults

@@ -17,6 +17,8 @@ type Status struct {
 	Changing bool        `json:"changing,omitempty"` // a layout change is in progress
 	Ready    bool        `json:"ready"`              // the node serves requests
 	Level    int         `json:"level,omitempty"`    // the version of the cluster's wire and disk formats; see docs/upgrade.md
+	// When the format level rises by itself, after which an upgrade cannot be rolled back. Zero if no rise is scheduled.
+	LevelRisesAt time.Time `json:"level_rises_at,omitzero"`
 	// Why the cluster still uses older wire and disk formats than this node supports.
 	HeldBack string       `json:"held_back,omitempty"`
 	Waiting  string       `json:"waiting,omitempty"` // what the node is waiting for, if it is not ready

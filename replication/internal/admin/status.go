@@ -78,6 +78,7 @@ func (op *Operator) Status(ctx context.Context) request.Status {
 	s.Level = state.Format
 	s.LastBackup = state.LastBackup()
 	s.HeldBack = formatLevelNotice(state, op.opts.Members.Peers())
+	s.LevelRisesAt = state.LevelRisesAt()
 	s.Changing = state.Change != nil
 	s.Forced = state.Forced
 	s.Aside = op.opts.Agent.DiscardedStates()

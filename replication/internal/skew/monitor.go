@@ -269,6 +269,17 @@ func (m *Monitor) offsetAt(c *clusterOffset, now time.Time) (offset time.Duratio
 // Now returns the current cluster time, the median of the members' wall clocks.
 func (m *Monitor) Now() time.Time { return m.Read().Time }
 
+// IsClusterTimeConfirmed reports whether Now rests on more than one clock, and most of the measured clocks agree with it.
+// Until then, as just after a start, one wrong clock can determine it. The clock of a cluster's only member needs no confirmation.
+func (m *Monitor) IsClusterTimeConfirmed() bool {
+	if state := m.opts.Cluster.ClusterState(); state != nil && len(state.Members) == 1 {
+		return true
+	}
+
+	_, hasMajority := m.skewedClocks()
+	return hasMajority && !m.cluster.Load().at.IsZero()
+}
+
 // wallClockDrift returns how much further the wall clock advanced between two readings than the monotonic clock did.
 func wallClockDrift(from, to time.Time) time.Duration {
 	return to.Round(0).Sub(from.Round(0)) - to.Sub(from)

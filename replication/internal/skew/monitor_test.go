@@ -191,6 +191,30 @@ func TestMonitor_ForgetsFormerMembers(t *testing.T) {
 	})
 }
 
+// One wrong clock never determines a confirmed cluster time, whether it is this node's or a peer's.
+func TestMonitor_ConfirmsClusterTime(t *testing.T) {
+	for name, tc := range map[string]struct {
+		peers []time.Duration
+		want  bool
+	}{
+		"no peer is measured": {nil, false},
+		"one peer agrees":     {[]time.Duration{time.Second}, true},
+		"one peer is ahead":   {[]time.Duration{48 * time.Hour}, false},
+		"one peer is behind":  {[]time.Duration{-48 * time.Hour}, false},
+		"two peers overrule":  {[]time.Duration{48 * time.Hour, 48 * time.Hour}, true},
+	} {
+		m := NewMonitor(Options{Self: 9, Cluster: fakeCluster{}, Clock: clock.System{}})
+		for i, offset := range tc.peers {
+			m.samples[ring.NodeID(i+1)] = clockSample{at: time.Now(), offset: offset}
+		}
+		m.updateClusterTime()
+
+		if got := m.IsClusterTimeConfirmed(); got != tc.want {
+			t.Errorf("%s: confirmed is %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
 // A reading never has a jump in its time but not in its Jumps, or the reverse. A write would otherwise miss its deadline
 // at once, or outlive it.
 func TestMonitor_ReadDuringJumps(t *testing.T) {

@@ -1,0 +1,116 @@
+package admin_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// adoptState installs an edited cluster state on all nodes, bypassing consensus.
+func (c *testCluster) adoptState(edit func(*ring.State)) {
+	c.t.Helper()
+	next := c.nodes[0].Agent.ClusterState().Clone()
+	next.Version++
+	edit(next)
+	raw := must.Get(next.Seal())(c.t).Raw()
+
+	for _, n := range c.nodes {
+		must.Do(c.t, n.Agent.Adopt(c.t.Context(), raw))
+	}
+}
+
+// beginUpgrade puts the cluster into the state that the previous release has left.
+func (c *testCluster) beginUpgrade(hold int) {
+	c.t.Helper()
+	c.adoptState(func(st *ring.State) {
+		st.Format = ring.MinLevel
+		st.Settings.HoldLevel = hold
+		for id := range st.Levels {
+			st.Levels[id] = ring.MinLevel
+		}
+	})
+}
+
+// reportLevels runs the membership loop's update on all nodes, with gossip that shows the given levels.
+func (c *testCluster) reportLevels(levels ...int) {
+	c.t.Helper()
+	peers := slices.Clone(c.Peers())
+	for i := range peers {
+		peers[i].Level = levels[i]
+	}
+
+	for range 3 { // one pass records the levels, the next one the time, and the last one logs that
+		time.Sleep(10 * time.Second) // lets the nodes measure each other's clocks
+		for _, n := range c.nodes {
+			must.Do(c.t, n.UpdateFormatLevel(c.t.Context(), peers))
+		}
+	}
+}
+
+// The level rises by itself at the time that the status names, and each node logs that time once.
+func TestFormatLevel_RisesAfterRollbackPeriod(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		c.beginUpgrade(0)
+		c.reportLevels(ring.Level, ring.Level, ring.MinLevel)
+		if got := strings.Count(c.log.String(), "until these nodes are upgraded: "+c.Peers()[2].Name); got != 3 {
+			t.Errorf("the old node is named %d times, want once by each node:\n%s", got, &c.log)
+		}
+
+		upgraded := time.Now()
+		c.reportLevels(ring.Level, ring.Level, ring.Level)
+		status := c.nodes[1].Operator.Status(t.Context())
+		notice := status.LevelRisesAt.Format(time.RFC3339) + ", and you can roll back until then; to raise it now, run henge upgrade finalize"
+		if status.Level != ring.MinLevel || status.LevelRisesAt.Sub(upgraded).Truncate(time.Minute) != 24*time.Hour || !strings.Contains(status.HeldBack, notice) {
+			t.Fatalf("level %d, which rises at %v: %s", status.Level, status.LevelRisesAt, status.HeldBack)
+		}
+		if got := strings.Count(c.log.String(), notice); got != 3 {
+			t.Errorf("the time is logged %d times, want once by each node:\n%s", got, &c.log)
+		}
+
+		// Skip all but the last minute, because a day of a cluster's timers takes many seconds.
+		c.adoptState(func(st *ring.State) {
+			st.UpgradedMillis = time.Now().Add(time.Minute - ring.RollbackPeriod).UnixMilli()
+		})
+		for _, want := range []int{ring.MinLevel, ring.Level} {
+			c.reportLevels(ring.Level, ring.Level, ring.Level)
+			if got := c.nodes[1].Agent.ClusterState().Format; got != want {
+				t.Errorf("level %d, want %d", got, want)
+			}
+			time.Sleep(30 * time.Second)
+		}
+	})
+}
+
+// Any member can finalize an upgrade, also one that is held, but none can without a majority.
+func TestFinalizeUpgrade_RaisesHeldLevel(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		c.beginUpgrade(ring.MinLevel)
+		c.reportLevels(ring.Level, ring.Level, ring.Level)
+		n := c.nodes[2]
+		if status := n.Operator.Status(t.Context()); !status.LevelRisesAt.IsZero() || !strings.Contains(status.HeldBack, "hold_level") {
+			t.Errorf("the held level rises at %v: %s", status.LevelRisesAt, status.HeldBack)
+		}
+
+		c.cut(n, c.nodes[:2]...)
+		if _, ok := errors.AsType[*request.UndecidedError](n.FinalizeUpgrade(t.Context())); !ok {
+			t.Error("a node that is cut off has not reported that it lacks a majority")
+		}
+		c.heal(n, c.nodes[:2]...)
+		time.Sleep(10 * time.Second)
+
+		for range 2 {
+			must.Do(t, n.FinalizeUpgrade(t.Context()))
+		}
+		for _, n := range c.nodes {
+			if st := n.Agent.ClusterState(); st.Format != ring.Level || st.Settings.HoldLevel != 0 {
+				t.Errorf("%s is at level %d, held at %d", n.Name, st.Format, st.Settings.HoldLevel)
+			}
+		}
+	})
+}
