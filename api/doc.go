@@ -38,7 +38,7 @@
 //
 // # Transports
 //
-// Requests reach the same handlers in three ways, which [Front] selects per connection:
+// Requests reach the same handlers in three ways, which [PortServer] selects per connection:
 //   - net/http serves the general case: admin routes, streams, large or chunked bodies, and anything unusual or
 //     invalid.
 //   - The fast path (package quick) parses small, simple key requests itself. It serves 15% more requests than

@@ -20,4 +20,4 @@ func Routes() []Route {
 }
 
 // SetConnLimit sets the connection limit. Call it before Serve.
-func (f *Front) SetConnLimit(conns int) { f.slots = make(chan struct{}, conns) }
+func (f *PortServer) SetConnLimit(conns int) { f.slots = make(chan struct{}, conns) }

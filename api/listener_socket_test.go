@@ -27,7 +27,7 @@ import (
 )
 
 // listenAndDial serves h on loopback as a node does, and connects to it.
-func listenAndDial(t *testing.T, h http.Handler, log *slog.Logger) (*api.Front, net.Conn) {
+func listenAndDial(t *testing.T, h http.Handler, log *slog.Logger) (*api.PortServer, net.Conn) {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	server := api.NewServer(h, log)

@@ -24,7 +24,7 @@ const (
 
 // Secure enables TLS. The same port also accepts plaintext clients whenever the given callback returns true. Call
 // Secure before Serve.
-func (f *Front) Secure(config *tls.Config, plain func() bool) {
+func (f *PortServer) Secure(config *tls.Config, plain func() bool) {
 	config = config.Clone()
 	config.NextProtos = []string{"http/1.1"}
 	config.DynamicRecordSizingDisabled = true // use full-size records, so that a response needs fewer writes

@@ -30,7 +30,7 @@ type ProtocolConn struct {
 // NewProtocolServer returns a server for a protocol other than HTTP, with half the connection limit of NewServer. serve
 // is called once per connection, and the connection is closed when it returns. tlsRequiredReply is sent to plaintext
 // clients if the port requires TLS.
-func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), tlsRequiredReply string, log *slog.Logger) *Front {
+func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), tlsRequiredReply string, log *slog.Logger) *PortServer {
 	f := NewServer(http.NotFoundHandler(), log)
 	f.slots = make(chan struct{}, max(1, cap(f.slots)/2))
 	h := &protocolHandler{server: s, protocol: protocol, serve: serve, setConnState: f.trackConnState, conns: make(map[*ProtocolConn]struct{}), workers: workerpool.Pool{MaxIdle: 128}}
@@ -172,11 +172,11 @@ func (h *protocolHandler) Take(raw net.Conn) {
 }
 
 // Longest implements connHandler. It never returns a connection to evict, because this handler's idle connections are
-// tracked in Front.idle instead.
+// tracked in PortServer.idle instead.
 func (h *protocolHandler) Longest() (end func(), since time.Time) { return nil, time.Time{} }
 
 // Shutdown makes each connection close after responding to the requests that it has received. It does not wait, because
-// Front.Shutdown does.
+// PortServer.Shutdown does.
 func (h *protocolHandler) Shutdown(context.Context) error {
 	h.beginShutdown()
 	return h.forEachConn(func(c *ProtocolConn) error { c.shortenDeadlinesOnShutdown(); return nil })

@@ -82,7 +82,7 @@ func (m *metaCacheModel) step(t *testing.T, k Key, policy causal.Policy) (what s
 	}
 	switch m.rng.IntN(8) {
 	case 0:
-		m.store.metaCache.cache.Clear()
+		m.store.metaCache.evictAll()
 		return "a cache flush"
 	case 1:
 		m.store.Partitions.resetTrees(k.Position(), k.Position())
@@ -284,7 +284,7 @@ func TestRecall_NeverStale(t *testing.T) {
 				mustPut(t, s, k, encodeUint(n))
 				applied[i].Store(n)
 				if n%10 == 0 {
-					s.metaCache.cache.Clear() // simulates eviction
+					s.metaCache.evictAll() // simulates eviction
 				}
 			}
 		})
@@ -315,7 +315,7 @@ func TestRecall_OverwrittenDuringRead(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	k := testKey(1)
 	mustPut(t, s, k, encodeUint(1))
-	s.metaCache.cache.Clear()
+	s.metaCache.evictAll()
 
 	// These are the steps of ReadCached after a miss.
 	lookup := s.CachedDigest(k)
@@ -446,10 +446,19 @@ func TestMetaCache_WarmingSkipsWrittenSegments(t *testing.T) {
 	warmer.add(segment, Record{k, k.Position(), must.Get(s.Read(t.Context(), k))(t)}, 100)
 
 	mustPut(t, s, k, encodeUint(2))
-	s.metaCache.cache.Clear() // as if the new version's metadata had been evicted
+	s.metaCache.evictAll() // as if the new version's metadata had been evicted
 	warmer.finish()
 
 	if s.CachedDigest(k).Known {
 		t.Error("the metadata of the old version was cached")
+	}
+}
+
+// evictAll removes all entries, so that the next access to any key reads the disk.
+func (c *metaCache) evictAll() {
+	var names [][]byte
+	c.cache.ForEach(func(name, _ []byte) { names = append(names, bytes.Clone(name)) })
+	for _, name := range names {
+		c.cache.Remove(name)
 	}
 }

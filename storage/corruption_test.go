@@ -102,7 +102,7 @@ func TestCorruption_NeverReportedAsMissing(t *testing.T) {
 func openWithCorruptBlock(t *testing.T, fs vfs.FS, keys int) (s *Store, bad, near, far Key) {
 	t.Helper()
 	s = openTestStore(t, fs, Options{})
-	s.metaCache.cache.Clear()
+	s.metaCache.evictAll()
 	if err := s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false); err != nil {
 		t.Fatal(err) // compact first, because a later compaction would detect the corruption
 	}
@@ -252,7 +252,7 @@ func TestRepair_UndecodableValue(t *testing.T) {
 	k := testKey(1)
 	mustPut(t, s, k, encodeUint(5))
 	o := must.Get(s.Read(t.Context(), k))(t)
-	s.metaCache.cache.Clear() // otherwise the write would not read the disk
+	s.metaCache.evictAll() // otherwise the write would not read the disk
 	for _, section := range []keySection{sectionObject, sectionHint} {
 		must.Do(t, s.db.pebble.Set(appendKey(nil, section, k.Position(), k), []byte{0}, pebble.Sync))
 	}

@@ -86,7 +86,7 @@ func TestLookup_IgnoresCorruptOlderLevel(t *testing.T) {
 	must.Do(t, s.Close())
 	corruptByte(t, fs, below, 0.4)
 	s = openTestStore(t, fs, Options{})
-	s.metaCache.cache.Clear() // force each write to read from disk
+	s.metaCache.evictAll() // force each write to read from disk
 	for i := range keys {
 		s.db.bloom.hits = [len(s.db.bloom.hits)]hitCounter{} // force the iterator path, which reads every level
 		mustPut(t, s, testKey(i), encodeUint(3))

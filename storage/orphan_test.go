@@ -161,7 +161,7 @@ func TestOrphan_AdoptedDuringWrite(t *testing.T) {
 		must.Do(t, s.Install(forcedState(t, s, forced, nil)))
 		mustWrite(t, s, k, func(tx *Tx) { tx.SetObject(orphanedObject(1)) })
 		if !inMemory {
-			s.metaCache.cache.Clear()
+			s.metaCache.evictAll()
 		}
 		made := forcedState(t, s, forced, []ring.Bucket{{Generation: 1<<20 + 9}})
 		mustWrite(t, s, k, func(tx *Tx) {

@@ -135,7 +135,7 @@ func TestPartitionKey_WarmingIsBounded(t *testing.T) {
 		if n := len(cached); n < len(keys)/2 || n*keyBytes > maxStepBytes {
 			t.Errorf("the %s has collected %d of %d entries", scan, n, len(keys))
 		}
-		s.metaCache.cache.Clear()
+		s.metaCache.evictAll()
 	}
 	buildAllTrees(t, s)
 	checkCached("tree build")

@@ -308,8 +308,8 @@ func TestCommit_CallbackRunsOnceAfterSync(t *testing.T) {
 			c, err := s.WriteThen(t.Context(), testKey(1), KindJoin, func(*Tx) error { return nil }, onDone)
 			return err == nil && !c.Changed()
 		},
-		"a non-blocking write": func(t *testing.T, s *Store, value uint64, onDone func(error)) bool {
-			return s.TryWrite(testKey(1), KindJoin, joinNewerTx(t, s, value), onDone)
+		"a write in a unit": func(t *testing.T, s *Store, value uint64, onDone func(error)) bool {
+			return joinInUnit(t, s, UnitWrite{Key: testKey(1), Change: joinNewerTx(t, s, value), OnDone: onDone})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -345,13 +345,19 @@ func TestCommit_CallbackRunsOnceAfterSync(t *testing.T) {
 	}
 }
 
-// TryWrite writes nothing if it would have to wait for a lock or read from disk.
-func TestTryWrite_NeverBlocks(t *testing.T) {
+// joinInUnit runs a unit with one write, and reports whether that was stored.
+func joinInUnit(t *testing.T, s *Store, w UnitWrite) bool {
+	s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{&w})
+	return w.Commit != nil
+}
+
+// WriteUnit skips a write whose lock stays busy, or that would have to read from disk.
+func TestWriteUnit_SkipsBlockingWrites(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	mustPut(t, s, testKey(1), encodeUint(1))
 	onDone, join := make(chan error, 1), joinNewerTx(t, s, 2)
 	try := func(k Key, change func(*Tx) error) bool {
-		return s.TryWrite(k, KindJoin, change, func(err error) { onDone <- err })
+		return joinInUnit(t, s, UnitWrite{Key: k, Change: change, OnDone: func(err error) { onDone <- err }})
 	}
 
 	segment := testKey(1).Position().Segment(testPartitions)
@@ -359,26 +365,26 @@ func TestTryWrite_NeverBlocks(t *testing.T) {
 		t.Fatal("the key is locked")
 	}
 	if try(testKey(1), join) {
-		t.Error("TryWrite succeeded while the key was locked")
+		t.Error("WriteUnit succeeded while the key was locked")
 	}
 	s.Partitions.locks[segment].release()
 
 	reads := s.Counters.Reads.Load()
 	if try(testKey(2), join) {
-		t.Error("TryWrite succeeded for a key that is not cached")
+		t.Error("WriteUnit succeeded for a key that is not cached")
 	}
 	if try(testKey(1), func(tx *Tx) error { tx.Hint(); return nil }) {
-		t.Error("TryWrite succeeded although it needed to read the hint")
+		t.Error("WriteUnit succeeded although it needed to read the hint")
 	}
 	if try(testKey(1), func(*Tx) error { return errors.New("a test") }) || try(testKey(1), func(*Tx) error { return nil }) {
-		t.Error("TryWrite succeeded for a failed or empty transaction")
+		t.Error("WriteUnit succeeded for a failed or empty transaction")
 	}
 	if got := s.Counters.Reads.Load(); got != reads {
-		t.Errorf("TryWrite read from disk %d times", got-reads)
+		t.Errorf("WriteUnit read from disk %d times", got-reads)
 	}
 
 	if !try(testKey(1), join) {
-		t.Error("TryWrite failed for a cached, unlocked key")
+		t.Error("WriteUnit failed for a cached, unlocked key")
 	}
 	if err := <-onDone; err != nil {
 		t.Fatal(err)

@@ -45,7 +45,7 @@ func TestMSet_PartialFailure(t *testing.T) {
 		{"lost", "stored"}: "TRYAGAIN 1 of 2 needed replicas answered; may be stored",
 	} {
 		args := [][]byte{[]byte("a"), []byte(values[0]), []byte("b"), []byte(values[1])}
-		all := &invocation{conn: c, name: "MSET", command: set, args: args}
+		all := &invocation{conn: c, command: set, args: args} // without the name MSET, which would try a unit first
 		if all.run(); all.reply != want {
 			t.Errorf("MSET of %v: %v, want %v", values, all.reply, want)
 		}

@@ -1,38 +1,30 @@
 package redis
 
 import (
-	"context"
 	"slices"
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/replication/request"
 )
 
-// unitStore is the optional interface of Options.Keys by which MGET, MSET and pipelines share their messages.
-type unitStore interface {
-	request.UnitWriter
-	GetUnits(ctx context.Context, bucket string, keys []string, found func(int, []request.Sibling))
-}
-
 // runUnits runs as many gets or sets as possible in units, and sets their ranInUnit.
 func (inv *invocation) runUnits(parts []*invocation) {
-	store, ok := inv.Keys.(unitStore)
 	switch {
-	case !ok || len(parts) < 2:
+	case len(parts) < 2:
 	case inv.name == "MGET", inv.name == "GET":
-		inv.getUnits(store, parts)
+		inv.getUnits(parts)
 	case inv.name == "MSET", inv.name == "SET", inv.name == "SETEX", inv.name == "PSETEX":
-		inv.putUnits(store, parts)
+		inv.putUnits(parts)
 	}
 }
 
-func (inv *invocation) getUnits(store unitStore, parts []*invocation) {
+func (inv *invocation) getUnits(parts []*invocation) {
 	keys := make([]string, len(parts))
 	for i, p := range parts {
 		keys[i] = string(p.args[0])
 	}
 
-	store.GetUnits(inv.Context, inv.bucket, keys, func(i int, versions []request.Sibling) {
+	inv.Keys.GetUnits(inv.Context, inv.bucket, keys, func(i int, versions []request.Sibling) {
 		p := parts[i]
 		p.replyBytes = int64(len(request.Value{Siblings: versions}.Latest()))
 		if p.newReplyReservation().Take(p.replyBytes) == nil { // otherwise an ordinary read waits for memory
@@ -42,17 +34,17 @@ func (inv *invocation) getUnits(store unitStore, parts []*invocation) {
 }
 
 // putUnits is writeBlind for all keys. It stops before a repeated key or a large value.
-func (inv *invocation) putUnits(store unitStore, parts []*invocation) {
+func (inv *invocation) putUnits(parts []*invocation) {
 	// Take a bounded number of keys at a time, because an item is much larger than its arguments.
 	seen := make(map[string]bool, len(parts))
 	for chunk := range slices.Chunk(parts, request.MaxBatch) {
-		if !inv.putChunk(store, chunk, seen) {
+		if !inv.putChunk(chunk, seen) {
 			return
 		}
 	}
 }
 
-func (inv *invocation) putChunk(store unitStore, parts []*invocation, seen map[string]bool) bool {
+func (inv *invocation) putChunk(parts []*invocation, seen map[string]bool) bool {
 	puts := make([]request.Item, len(parts))
 	values := make([]*request.Sibling, len(parts))
 	size := 0
@@ -74,7 +66,7 @@ func (inv *invocation) putChunk(store unitStore, parts []*invocation, seen map[s
 	if reservation.Take(int64(size)) != nil {
 		return false
 	}
-	store.PutUnits(inv.Context, inv.bucket, puts, func(i int, r request.BatchResult) {
+	inv.Keys.PutUnits(inv.Context, inv.bucket, puts, func(i int, r request.BatchResult) {
 		inv.lastReplicaAcks.Store(int64(max(0, r.Receipt.Acks-1)))
 		if !inv.expiredInFlight(values[i], r.Err) {
 			parts[i].complete(replyOrError(ok, writeError(r.Err)))

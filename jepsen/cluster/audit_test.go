@@ -124,11 +124,11 @@ func compareStores(t *testing.T, after string, stores []storeContents) {
 	t.Helper()
 	state := stores[0].state
 	byID := make(map[ring.NodeID]storeContents)
-	var pending []checker.Debt
+	var pending []checker.HintBacklog
 	union := make(map[storage.Key]bool)
 	for _, d := range stores {
 		byID[d.id] = d
-		pending = append(pending, checker.Debt{Node: d.node, Hints: int64(len(d.hints))})
+		pending = append(pending, checker.HintBacklog{Node: d.node, Hints: int64(len(d.hints))})
 		for key := range d.objects {
 			union[key] = true
 		}

@@ -19,8 +19,8 @@ func (s *simulation) runCausalClients() {
 
 // countBackgroundWork runs before the faults end, and so shows which background work they have overlapped with.
 func (s *simulation) countBackgroundWork() {
-	for _, effort := range s.lab.Efforts() {
-		for metric, count := range effort.Count {
+	for _, counters := range s.lab.WorkCounters() {
+		for metric, count := range counters.Count {
 			s.lab.Sometimes.SawIf(count > 0, metric+" rose during faults")
 		}
 	}

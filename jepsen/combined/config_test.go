@@ -107,7 +107,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	c.options = sim.Options{
 		Seed: seed, Nodes: draw.Pick(r, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 7), Replicas: draw.Pick(r, 1, 3, 3, 3, 3, 3, 5, 5),
 		Detect: draw.Pick(r, time.Second, 2*time.Second, 5*time.Second),
-		Forget: sim.Forget{Grace: 24 * time.Hour, ReapEvery: 10 * time.Second, ExchangeEvery: 20 * time.Second},
+		GC:     sim.GCOptions{Grace: 24 * time.Hour, Interval: 10 * time.Second, AntiEntropyInterval: 20 * time.Second},
 	}
 
 	c.options.Nodes = cmp.Or(cluster.nodes, c.options.Nodes)
@@ -116,7 +116,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	// The cost of a layout change grows with the square of the partitions, so use as few as the first nodes allow.
 	c.options.Partitions = 8 << bits.Len(uint(c.options.Nodes-1))
 	if c.Enabled[withGC] {
-		c.options.Forget = sim.ForgetSoon()
+		c.options.GC = sim.FastGC()
 	}
 	if c.Enabled[withIngestionCrashes] {
 		c.options.CrashIngestions = time.Nanosecond // the load begins early, so the lab's first half minute covers most of it
@@ -141,7 +141,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	if c.Enabled[withGC] && c.mayHaveChangeLog() {
 		for _, step := range c.plan {
 			if !model.IsNetworkFault(string(step.Do)) {
-				c.options.Forget.Grace = max(c.options.Forget.Grace, minGrace)
+				c.options.GC.Grace = max(c.options.GC.Grace, minGrace)
 			}
 		}
 	}

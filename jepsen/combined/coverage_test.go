@@ -50,7 +50,7 @@ func (s *simulation) coverPairs(faults []evidence.Fault) map[string]bool {
 			used[name] = always
 		}
 	}
-	if s.options.Forget.Grace > ops[len(ops)-1].Ended {
+	if s.options.GC.Grace > ops[len(ops)-1].Ended {
 		delete(used, withGC) // the grace period has not elapsed
 	}
 	used[fmt.Sprint("N=", s.options.Replicas)] = always

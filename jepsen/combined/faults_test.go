@@ -375,7 +375,7 @@ func (p *planner) wipeDisk(in incident) {
 		return
 	}
 	p.isFixed = true
-	p.options.Forget.Silent = 10 * time.Second
+	p.options.GC.Silent = 10 * time.Second
 
 	p.kill(in)
 	p.add(in.from+time.Millisecond, sim.Step{Do: sim.FaultWipe, Node: in.victim})
@@ -417,12 +417,12 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 	}
 
 	if p.r.IntN(4) == 0 || p.Enabled[withInterruptions] && p.r.IntN(2) == 0 {
-		step.Twist = draw.Pick(p.r, sim.TwistPause, sim.TwistRevert)
+		step.Interruption = draw.Pick(p.r, sim.InterruptPause, sim.InterruptRevert)
 	}
-	if step.Twist == sim.TwistRevert && p.lostDisk {
-		step.Twist = ""
+	if step.Interruption == sim.InterruptRevert && p.lostDisk {
+		step.Interruption = ""
 	}
-	p.wasSmall = p.wasSmall || step.Twist == sim.TwistRevert
+	p.wasSmall = p.wasSmall || step.Interruption == sim.InterruptRevert
 	p.add(in.from, step)
 }
 
@@ -434,16 +434,16 @@ func (p *planner) drawDeath() bool {
 // addFatalChange adds a last layout change, during which a node fails permanently. Either the operator amends the
 // change, or the cluster must give up the joining node by itself.
 func (p *planner) addFatalChange(in incident, step sim.Step, victim string) {
-	step.Twist = sim.TwistAmend
+	step.Interruption = sim.InterruptAmend
 	if len(step.Leaving) == 0 && p.r.IntN(3) == 0 {
-		step.Twist = sim.TwistSilent
+		step.Interruption = sim.InterruptSilent
 	}
 	p.members = without(p.members, victim)
 	p.isFixed = true
 
-	// The lab delays a twist by the step's time modulo this period. After a long delay, the change would be complete.
-	const twistPeriod = 3 * time.Second
-	p.add(in.from.Truncate(twistPeriod)+twistPeriod+draw.Between(p.r, 0, 200*time.Millisecond), step)
+	// The lab delays an interruption by the step's time modulo this period. After a long delay, the change would be complete.
+	const interruptionPeriod = 3 * time.Second
+	p.add(in.from.Truncate(interruptionPeriod)+interruptionPeriod+draw.Between(p.r, 0, 200*time.Millisecond), step)
 }
 
 func (p *planner) grow(in incident) { p.changeMembers(in, draw.Pick(p.r, 1, 2, 2), nil) }

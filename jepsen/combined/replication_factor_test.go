@@ -40,7 +40,7 @@ func (p *planner) resize(in incident) {
 		step.Leaving = without(p.shuffledMembers(), in.victim)[:1]
 	}
 	if p.r.IntN(3) == 0 && !p.lostDisk {
-		step.Twist = draw.Pick(p.r, sim.TwistPause, sim.TwistRevert, sim.TwistRevert)
+		step.Interruption = draw.Pick(p.r, sim.InterruptPause, sim.InterruptRevert, sim.InterruptRevert)
 	}
 
 	p.members = append(without(p.members, step.Leaving...), step.Joining...)

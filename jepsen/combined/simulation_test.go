@@ -118,7 +118,7 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 	options := model.Options{
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
 		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance], RoundTrip: s.roundTrip,
-		Grace: s.options.Forget.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
+		Grace: s.options.GC.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
 		WaitsAfterCrash: !s.Enabled[withRollouts], // see stepContext
 
 		Faults: faults, Changes: s.changes, Removals: s.removals, Views: s.inspector.views,
@@ -226,7 +226,7 @@ func (s *simulation) setUp() error {
 
 	_, err := first.SetSettings(s.ctx, func(settings henge.Settings) (henge.Settings, error) {
 		settings.LimitFallbacks = !s.Enabled[withAllFallbacks]
-		if silent := s.options.Forget.Silent; silent > 0 {
+		if silent := s.options.GC.Silent; silent > 0 {
 			settings.AutoJoin, settings.SilentMillis = true, silent.Milliseconds()
 		}
 		if s.Enabled[withAutoManage] {
@@ -378,8 +378,8 @@ func kindOf(step sim.Step) string {
 		return string(step.Do)
 	case step.Do == sim.ChangeSwap:
 		return "expulsion"
-	case step.Twist != "":
-		return string(step.Twist)
+	case step.Interruption != "":
+		return string(step.Interruption)
 	case step.Replicas != 0:
 		return resizing
 	case len(step.Leaving) == 0:

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/internal/nodeoptions"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 )
 
@@ -54,7 +53,7 @@ func (d *readDelayDisk) Write(line []byte) (int, error) {
 func restartWithReadDelay(t *testing.T, n *sim.Node, cacheBytes int64, delay time.Duration) *readDelayDisk {
 	d := &readDelayDisk{steppedAside: make(chan struct{})}
 	d.setDelay(delay)
-	ctx := nodeoptions.WithEdit(t.Context(), func(o *henge.Options) {
+	edit := func(o *henge.Options) {
 		d.FS = errorfs.Wrap(o.Seams.FS, errorfs.InjectorFunc(d.delayRead))
 		locker, isLabDisk := o.Seams.FS.(commitLocker)
 		if !isLabDisk {
@@ -64,12 +63,12 @@ func restartWithReadDelay(t *testing.T, n *sim.Node, cacheBytes int64, delay tim
 		o.Seams.FS = d
 		o.CacheBytes = cacheBytes
 		o.Logger = slog.New(slog.NewMultiHandler(o.Logger.Handler(), slog.NewTextHandler(d, &slog.HandlerOptions{Level: slog.LevelWarn})))
-	})
+	}
 
 	n.Kill()
-	must.Do(t, n.Start(ctx))
+	must.Do(t, n.StartWith(t.Context(), edit))
 	n.SlowDisk(normalFsync)
-	must.Do(t, n.AwaitReady(ctx))
+	must.Do(t, n.AwaitReady(t.Context()))
 	return d
 }
 

@@ -15,9 +15,9 @@ import (
 var ErrOverload = errors.New("too many requests in flight")
 
 const (
-	// DefaultMost is the default upper bound on the concurrency limit (Options.Most). It is not higher because no disk
+	// DefaultMaxLimit is the default upper bound on the concurrency limit (Options.MaxLimit). It is not higher because no disk
 	// benefits from more writes in one group commit.
-	DefaultMost = 1024
+	DefaultMaxLimit = 1024
 	// minLimit is the floor of the adaptive concurrency limit. With fewer requests in flight, the node's CPUs would
 	// sometimes be idle.
 	minLimit     = 32
@@ -31,9 +31,9 @@ const (
 
 // Options configure an Admission.
 type Options struct {
-	Clock clock.Clock
-	Most  int // maximum of the concurrency limit, and of queued requests; 0 means DefaultMost
-	// Unthrottled starts with Most as the limit. It is for requests that another node has already admitted, and whose
+	Clock    clock.Clock
+	MaxLimit int // maximum of the concurrency limit, and of queued requests; 0 means DefaultMaxLimit
+	// Unthrottled starts with MaxLimit as the limit. It is for requests that another node has already admitted, and whose
 	// latency is not observed.
 	Unthrottled bool
 }
@@ -101,7 +101,7 @@ type Slot struct {
 }
 
 // Yield gives up the admission slot while the request is blocked, for example on unresponsive nodes, so that another
-// request can start. The request still counts against the hard limit Options.Most, and Admission.Idle still waits for
+// request can start. The request still counts against the hard limit Options.MaxLimit, and Admission.Idle still waits for
 // it.
 func (s *Slot) Yield() {
 	s.free()
@@ -133,7 +133,7 @@ func (s *Slot) Release() {
 
 // New returns an Admission. o.Clock is required.
 func New(o Options) *Admission {
-	a := &Admission{clock: o.Clock, maxLimit: int64(cmp.Or(o.Most, DefaultMost)), queues: make(map[queueKey]*bucketQueue)}
+	a := &Admission{clock: o.Clock, maxLimit: int64(cmp.Or(o.MaxLimit, DefaultMaxLimit)), queues: make(map[queueKey]*bucketQueue)}
 	a.limit.Store(min(initialLimit, a.maxLimit))
 	if o.Unthrottled {
 		a.limit.Store(a.maxLimit)

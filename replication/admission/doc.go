@@ -29,7 +29,7 @@
 //   - Its estimated wait is more than half of its timeout. As in CoDel, that bound is generous for a burst, and falls
 //     to a quarter if the queue has not drained for standingInterval and the limit has stopped rising.
 //   - It would wait for most of the time until the deadline of its attempt.
-//   - The queue already holds Options.Most requests.
+//   - The queue already holds Options.MaxLimit requests.
 //   - It has waited for so long that it could not finish.
 //
 // The first three apply on arrival, when a rejection is cheapest. Only the last applies to a request that has been

@@ -27,7 +27,7 @@ func TestAdmit_UntimedWaitsWhileQueueAdvances(t *testing.T) {
 		"too many wait":            {completed: write, waiting: shed.MaxUntimed, want: time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			a := New(Options{Clock: clock.System{}, Most: 1})
+			a := New(Options{Clock: clock.System{}, MaxLimit: 1})
 			a.untimed.Store(tc.waiting)
 			slot := must.Get(a.Admit(t.Context(), tc.completed))(t)
 			defer slot.Release()
@@ -58,7 +58,7 @@ func TestAdmit_UntimedWaitsWhileQueueAdvances(t *testing.T) {
 func TestAdmit_UntimedGetsSlotOfFailedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		write := Request{Bucket: "b", IsWrite: true, Timeout: time.Second, AlwaysQueue: true, IsUntimed: true}
-		a := New(Options{Clock: clock.System{}, Most: 1})
+		a := New(Options{Clock: clock.System{}, MaxLimit: 1})
 		failed := must.Get(a.Admit(t.Context(), write))(t)
 		time.AfterFunc(write.Timeout, failed.Release)
 

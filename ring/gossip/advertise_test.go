@@ -98,14 +98,14 @@ func TestAdvertiseAddr_IgnoresLoopbackAndNames(t *testing.T) {
 }
 
 // The caller's context ends a start that waits for DNS.
-func TestOpenContext_Canceled(t *testing.T) {
+func TestOpen_Canceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		dns := &testDNS{delay: time.Hour}
 
 		began := time.Now()
-		_, err := OpenContext(ctx, Options{Self: testPeer(1), Bind: "h1:7422", lookup: dns.lookup})
+		_, err := Open(ctx, Options{Self: testPeer(1), Bind: "h1:7422", lookup: dns.lookup})
 		if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}

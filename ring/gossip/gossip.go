@@ -144,11 +144,8 @@ type member struct {
 // It fails if Bind is invalid or in use, or if Self does not fit in the gossip metadata.
 //
 // If Bind names no host and the machine has several addresses, Open may wait half a minute for a seed's name to resolve,
-// because the route to the seeds shows which address to advertise.
-func Open(o Options) (*Gossip, error) { return OpenContext(context.Background(), o) }
-
-// OpenContext is like [Open], but fails if ctx ends while it waits for DNS.
-func OpenContext(ctx context.Context, o Options) (*Gossip, error) {
+// because the route to the seeds shows which address to advertise. It fails if ctx ends during that wait.
+func Open(ctx context.Context, o Options) (*Gossip, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err

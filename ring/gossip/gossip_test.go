@@ -256,7 +256,7 @@ func TestOpen_InvalidOptions(t *testing.T) {
 		"metadata too long once it has a cluster id": {Options{Self: long, Bind: "127.0.0.1:0"}, "bytes too long for gossip"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, err := Open(c.opts)
+			g, err := Open(t.Context(), c.opts)
 			if err == nil {
 				t.Fatal("Open succeeded", g.Close())
 			}
@@ -274,7 +274,7 @@ func TestOpen_InvalidOptions(t *testing.T) {
 func TestOpen_RealNetwork(t *testing.T) {
 	open := func(i int, seeds ...string) (*Gossip, chan struct{}) {
 		t.Helper()
-		g, err := Open(Options{Self: testPeer(i), Bind: "127.0.0.1:0", Seeds: seeds, Local: true, Rejoin: time.Second})
+		g, err := Open(t.Context(), Options{Self: testPeer(i), Bind: "127.0.0.1:0", Seeds: seeds, Local: true, Rejoin: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -306,7 +306,7 @@ func TestOpen_RealNetwork(t *testing.T) {
 	b.Announce(self)
 	wait("1 sees the new cluster state version", newsA, func() bool { return a.Peers()[1].Doc.Version == 7 })
 
-	_, err := Open(Options{Self: testPeer(3), Bind: a.Addr()})
+	_, err := Open(t.Context(), Options{Self: testPeer(3), Bind: a.Addr()})
 	if host, _, _ := net.SplitHostPort(a.Addr()); err == nil || !strings.Contains(err.Error(), a.Addr()) || host != "127.0.0.1" {
 		t.Errorf("a port in use: %v", err)
 	}
@@ -325,7 +325,7 @@ func TestOpen_WildcardBind(t *testing.T) {
 		t.Run(bind, func(t *testing.T) {
 			self := testPeer(1)
 			self.RPC = "[::]:7421"
-			g, err := Open(Options{Self: self, Bind: bind})
+			g, err := Open(t.Context(), Options{Self: self, Bind: bind})
 			if err != nil {
 				if !strings.Contains(err.Error(), "name an address") { // the machine may have no suitable address
 					t.Errorf("error has no remedy: %v", err)

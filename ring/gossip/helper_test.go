@@ -66,7 +66,7 @@ func (w *testCluster) start(i int, changes ...func(*Options)) *Gossip {
 		change(&o)
 	}
 	o.Transport = w.net.attach(o.Bind)
-	g, err := Open(o)
+	g, err := Open(context.Background(), o)
 	if err != nil {
 		w.Fatal(err)
 	}

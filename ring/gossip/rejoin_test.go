@@ -218,7 +218,7 @@ func TestMain(m *testing.M) {
 func TestRejoin_UnresponsiveDNS(t *testing.T) {
 	must.SkipUnlessLong(t)
 	t.Parallel()
-	a := must.Get(Open(Options{Self: testPeer(1), Bind: "127.0.0.1:0", Local: true}))(t)
+	a := must.Get(Open(t.Context(), Options{Self: testPeer(1), Bind: "127.0.0.1:0", Local: true}))(t)
 	defer a.Close() //nolint:errcheck // the test is over
 	found := make(chan struct{}, 1)
 	a.Subscribe(func() {
@@ -226,7 +226,7 @@ func TestRejoin_UnresponsiveDNS(t *testing.T) {
 			trySignal(found)
 		}
 	})
-	b := must.Get(Open(Options{
+	b := must.Get(Open(t.Context(), Options{
 		Self: testPeer(2), Bind: "127.0.0.1:0", Local: true, Rejoin: 10 * time.Millisecond,
 		Seeds: []string{"n1.example:1", "n2.example:1", "n3.example:1", "n4.example:1", "n5.example:1"},
 		Known: func() []string { return []string{a.Addr()} },

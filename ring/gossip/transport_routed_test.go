@@ -14,7 +14,7 @@ import (
 // Routes redirect both packets and streams.
 func TestRoutedTransport_Redirects(t *testing.T) {
 	open := func(id ring.NodeID, bind string, routes map[string]string, seeds ...string) *Gossip {
-		g := must.Get(Open(Options{Self: ring.Peer{ID: id, Nonce: 1}, Bind: bind, Local: true, Routes: routes, Seeds: seeds, Rejoin: 100 * time.Millisecond}))(t)
+		g := must.Get(Open(t.Context(), Options{Self: ring.Peer{ID: id, Nonce: 1}, Bind: bind, Local: true, Routes: routes, Seeds: seeds, Rejoin: 100 * time.Millisecond}))(t)
 		t.Cleanup(func() {
 			if err := g.Close(); err != nil {
 				t.Error(err)

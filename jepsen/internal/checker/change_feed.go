@@ -16,10 +16,10 @@ type Event struct {
 	T      time.Duration // when it was received, relative to the start of the run
 }
 
-// Told checks that a change feed is complete. Every acknowledged write, or a successor of it, must appear in an event.
+// FeedComplete checks that a change feed is complete. Every acknowledged write, or a successor of it, must appear in an event.
 // The newest event of each key must also match the final read, because otherwise a cache fed from it would stay stale
 // forever. The history must not contain expiring values, since expiry produces no event.
-func Told(h history.History, events []Event) Result {
+func FeedComplete(h history.History, events []Event) Result {
 	r := newResult("told")
 	byKey := make(map[keyName][]Event)
 	for _, e := range events {

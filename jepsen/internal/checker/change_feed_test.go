@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTold_MissingEvents(t *testing.T) {
+func TestFeedComplete_MissingEvents(t *testing.T) {
 	event := func(at int, values ...string) Event {
 		return Event{Bucket: "b", Key: "k", At: time.UnixMilli(int64(at)), T: time.Duration(10*at) * time.Millisecond, Values: values}
 	}
@@ -26,7 +26,7 @@ func TestTold_MissingEvents(t *testing.T) {
 		"failed write without an event":  {"put a saw= ok\nput b saw=a fail\nfinal a", []Event{event(1, "a")}, Valid},
 		"no acknowledged writes":         {"put a saw= fail\nfinal", nil, Unknown},
 	} {
-		if r := Told(parseScript(t, c.script), c.events); r.Valid != c.want {
+		if r := FeedComplete(parseScript(t, c.script), c.events); r.Valid != c.want {
 			t.Errorf("%s: %v, want %s", name, r, c.want)
 		}
 	}

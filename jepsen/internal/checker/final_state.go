@@ -25,15 +25,15 @@ type Dump struct {
 	Err string
 }
 
-// Debt is the number of undelivered hints on one node at the end of a run.
-type Debt struct {
+// HintBacklog is the number of undelivered hints on one node at the end of a run.
+type HintBacklog struct {
 	Node  string
 	Hints int64
 }
 
 // Converged checks that all replicas of each key are identical and that no hints are pending. The verdict is Unknown if
 // a replica could not be queried or dumps is empty.
-func Converged(dumps []Dump, debts []Debt) Result {
+func Converged(dumps []Dump, backlogs []HintBacklog) Result {
 	r := newResult("converged")
 	byKey := make(map[keyName][]Dump)
 	var order []keyName
@@ -57,7 +57,7 @@ func Converged(dumps []Dump, debts []Debt) Result {
 			}
 		}
 	}
-	for _, d := range debts {
+	for _, d := range backlogs {
 		if d.Hints > 0 {
 			r.addAnomaly(keyName{}, nil, "%s still has %d pending hints", d.Node, d.Hints)
 		}
@@ -97,16 +97,16 @@ func (w Work) String() string {
 		w.Node, w.Hints, w.Dirty, w.Deleted, w.Wide, w.Fenced, w.Why)
 }
 
-// Effort is a snapshot of one node's counters of background activity, such as repairs, transfers and garbage
+// WorkCounters is a snapshot of one node's counters of background activity, such as repairs, transfers and garbage
 // collection.
-type Effort struct {
+type WorkCounters struct {
 	Node  string
 	Count map[string]float64
 }
 
-// Rest checks that an idle cluster becomes quiescent: no node has pending background work, and no counter of background
+// Quiescent checks that an idle cluster becomes quiescent: no node has pending background work, and no counter of background
 // activity differs between the two given snapshots. The verdict is Unknown if a snapshot is missing.
-func Rest(left []Work, before, after []Effort) Result {
+func Quiescent(left []Work, before, after []WorkCounters) Result {
 	r := newResult("rest")
 	for _, w := range left {
 		r.Stats["nodes"]++
@@ -137,10 +137,10 @@ const (
 	maxDeferredActors  = 15
 )
 
-// Narrow checks that garbage collection has pruned the version vectors of a quiescent cluster to the actors of their
+// Pruned checks that garbage collection has pruned the version vectors of a quiescent cluster to the actors of their
 // siblings. A key with a write that was applied twice after a coordinator failover is exempt and only counted, because
 // its version vector must keep both dots. So is a value that is too large to be rewritten for its few obsolete actors.
-func Narrow(dumps []Dump) Result {
+func Pruned(dumps []Dump) Result {
 	r := newResult("narrow")
 	for _, d := range dumps {
 		r.Stats["copies"]++

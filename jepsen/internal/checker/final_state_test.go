@@ -9,21 +9,21 @@ func TestConverged(t *testing.T) {
 	dump := func(node, state string) Dump { return Dump{Bucket: "b", Key: "k", Node: node, State: state} }
 	unreachable := Dump{Bucket: "b", Key: "k", Node: "n3", Err: "timed out"}
 	for name, test := range map[string]struct {
-		dumps []Dump
-		debts []Debt
-		want  Verdict
+		dumps    []Dump
+		backlogs []HintBacklog
+		want     Verdict
 	}{
-		"identical replicas":             {[]Dump{dump("n1", "x"), dump("n2", "x"), dump("n3", "x")}, []Debt{{Node: "n1"}}, Valid},
+		"identical replicas":             {[]Dump{dump("n1", "x"), dump("n2", "x"), dump("n3", "x")}, []HintBacklog{{Node: "n1"}}, Valid},
 		"one replica differs":            {[]Dump{dump("n1", "x"), dump("n2", "y"), dump("n3", "x")}, nil, Invalid},
 		"one replica lacks the key":      {[]Dump{dump("n1", "x"), dump("n2", "")}, nil, Invalid},
 		"all replicas lack the key":      {[]Dump{dump("n1", ""), dump("n2", "")}, nil, Valid},
-		"pending hint":                   {[]Dump{dump("n1", "x")}, []Debt{{Node: "n2", Hints: 1}}, Invalid},
+		"pending hint":                   {[]Dump{dump("n1", "x")}, []HintBacklog{{Node: "n2", Hints: 1}}, Invalid},
 		"unreachable replica":            {[]Dump{dump("n1", "x"), unreachable}, nil, Unknown},
 		"one unreachable and two differ": {[]Dump{dump("n1", "x"), dump("n2", "y"), unreachable}, nil, Invalid},
 		"no dumps":                       {nil, nil, Unknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := Converged(test.dumps, test.debts); got.Valid != test.want {
+			if got := Converged(test.dumps, test.backlogs); got.Valid != test.want {
 				t.Errorf("%v\nwant %s", got, test.want)
 			}
 		})
@@ -31,10 +31,10 @@ func TestConverged(t *testing.T) {
 }
 
 func TestRest(t *testing.T) {
-	idle, did := []Effort{{"n1", map[string]float64{"repairs": 3}}}, []Effort{{"n1", map[string]float64{"repairs": 4}}}
+	idle, did := []WorkCounters{{"n1", map[string]float64{"repairs": 3}}}, []WorkCounters{{"n1", map[string]float64{"repairs": 4}}}
 	for name, tc := range map[string]struct {
 		left          []Work
-		before, after []Effort
+		before, after []WorkCounters
 		want          Verdict
 	}{
 		"quiescent":                  {[]Work{{Node: "n1"}}, idle, idle, Valid},
@@ -47,7 +47,7 @@ func TestRest(t *testing.T) {
 		"no nodes":                   {nil, nil, nil, Unknown},
 		"second snapshot is missing": {[]Work{{Node: "n1"}}, idle, nil, Unknown},
 	} {
-		if got := Rest(tc.left, tc.before, tc.after); got.Valid != tc.want {
+		if got := Quiescent(tc.left, tc.before, tc.after); got.Valid != tc.want {
 			t.Errorf("%s: %v, want %s", name, got, tc.want)
 		}
 	}
@@ -67,7 +67,7 @@ func TestNarrow(t *testing.T) {
 		"absent key":                     {[]Dump{{}}, Valid},
 		"no dumps":                       {nil, Unknown},
 	} {
-		if got := Narrow(tc.dumps); got.Valid != tc.want {
+		if got := Pruned(tc.dumps); got.Valid != tc.want {
 			t.Errorf("%s: %v, want %s", name, got, tc.want)
 		}
 	}

@@ -237,8 +237,8 @@ func TestWrite_NoCheckersIsUnknown(t *testing.T) {
 func TestCheckerDescriptions_Complete(t *testing.T) {
 	descriptions := checkerDescriptions()
 	results := append(checker.Check(nil, 1),
-		checker.Converged(nil, nil), checker.Rest(nil, nil, nil), checker.Narrow(nil), checker.Baseline(nil),
-		checker.Told(nil, nil), checker.Ordered(nil, nil, false),
+		checker.Converged(nil, nil), checker.Quiescent(nil, nil, nil), checker.Pruned(nil), checker.Baseline(nil),
+		checker.FeedComplete(nil, nil), checker.Ordered(nil, nil, false),
 		// Packages lab and trial define these checkers themselves.
 		checker.Result{Checker: "token"}, checker.Result{Checker: "processes"}, checker.Result{Checker: "level"},
 	)

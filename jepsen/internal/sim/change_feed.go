@@ -68,7 +68,7 @@ func (m *feedMonitor) stop() {
 func (m *feedMonitor) stopAndCheck(ctx context.Context, h history.History) checker.Report {
 	m.waitUntilIdle(ctx)
 	m.stop()
-	return checker.Report{checker.Told(h, m.events), m.tokenConsumer.result}
+	return checker.Report{checker.FeedComplete(h, m.events), m.tokenConsumer.result}
 }
 
 // follow reads the feed from one random node after another until ctx is done.

@@ -42,7 +42,7 @@ var feedEvents = map[string]func(*feedCluster){
 	"trim":     (*feedCluster).trim,
 	"age":      (*feedCluster).age,
 	"one":      func(c *feedCluster) { c.replace(1, 1, "") },
-	"revert":   func(c *feedCluster) { c.replace(1, 1, sim.TwistRevert) },
+	"revert":   func(c *feedCluster) { c.replace(1, 1, sim.InterruptRevert) },
 	"all":      func(c *feedCluster) { c.replace(c.nodes, c.nodes, "") },
 	"roll": func(c *feedCluster) {
 		for range c.nodes {
@@ -194,8 +194,8 @@ func (c *feedCluster) wantIngestion() {
 	c.t.Error("the layout change has ingested nothing")
 }
 
-func (c *feedCluster) replace(joining, leaving int, twist sim.Twist) {
-	c.change(joining, sim.Step{Do: sim.ChangeMembers, Joining: slices.Clone(c.spares[:joining]), Leaving: slices.Clone(c.members[:leaving]), Twist: twist})
+func (c *feedCluster) replace(joining, leaving int, interruption sim.Interruption) {
+	c.change(joining, sim.Step{Do: sim.ChangeMembers, Joining: slices.Clone(c.spares[:joining]), Leaving: slices.Clone(c.members[:leaving]), Interruption: interruption})
 }
 
 // healDuringChange ends a network partition while a layout change is in progress.

@@ -17,8 +17,8 @@ import (
 func TestBackup_LateRecordsOfMembersThatLeave(t *testing.T) {
 	must.SkipUnlessLong(t)
 	both := []string{"n2", "n3"}
-	leave := func(c *feedCluster, joining int, twist sim.Twist, names ...string) {
-		c.change(joining, sim.Step{Do: sim.ChangeMembers, Joining: slices.Clone(c.spares[:joining]), Leaving: names, Twist: twist, Node: names[0]})
+	leave := func(c *feedCluster, joining int, interruption sim.Interruption, names ...string) {
+		c.change(joining, sim.Step{Do: sim.ChangeMembers, Joining: slices.Clone(c.spares[:joining]), Leaving: names, Interruption: interruption, Node: names[0]})
 	}
 	cutFrom := func(c *feedCluster, stayers ...string) {
 		for _, a := range stayers {
@@ -35,12 +35,12 @@ func TestBackup_LateRecordsOfMembersThatLeave(t *testing.T) {
 		"together":          func(c *feedCluster) { leave(c, 2, "", both...) },
 		"together, shrink":  func(c *feedCluster) { leave(c, 0, "", both...) },
 		"one by one":        func(c *feedCluster) { leave(c, 0, "", "n2"); leave(c, 0, "", "n3") },
-		"paused":            func(c *feedCluster) { leave(c, 2, sim.TwistPause, both...) },
-		"amended":           func(c *feedCluster) { leave(c, 0, sim.TwistAmend, both...) },
+		"paused":            func(c *feedCluster) { leave(c, 2, sim.InterruptPause, both...) },
+		"amended":           func(c *feedCluster) { leave(c, 0, sim.InterruptAmend, both...) },
 		"links of one down": func(c *feedCluster) { cutFrom(c, "n4"); leave(c, 0, "", both...) },
 		"links of two down": func(c *feedCluster) { cutFrom(c, "n4", "n6"); leave(c, 0, "", both...) },
 		"reverted": func(c *feedCluster) {
-			leave(c, 0, sim.TwistRevert, both...)
+			leave(c, 0, sim.InterruptRevert, both...)
 			if rest := slices.DeleteFunc(slices.Clone(both), func(n string) bool { return !slices.Contains(c.members, n) }); len(rest) > 0 {
 				leave(c, 0, "", rest...)
 			}

@@ -140,7 +140,7 @@ func TestSearch_Feeds(t *testing.T) {
 }
 
 func (s feedSchedule) labOptions() sim.Options {
-	o := sim.Options{Nodes: s.nodes, Seed: 1, Forget: sim.Forget{ExchangeEvery: 10 * time.Second, ReapEvery: 10 * time.Second}}
+	o := sim.Options{Nodes: s.nodes, Seed: 1, GC: sim.GCOptions{AntiEntropyInterval: 10 * time.Second, Interval: 10 * time.Second}}
 	if s.nodes == 4 || s.nodes == 6 {
 		o.Zones = 3
 	}

@@ -12,28 +12,28 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// Forget sets the pace of garbage collection and anti-entropy. The zero value uses the production defaults, under which
+// GCOptions sets the pace of garbage collection and anti-entropy. The zero value uses the production defaults, under which
 // tombstones are kept for a day.
-type Forget struct {
-	Grace         time.Duration // minimum age of a tombstone before it is collected
-	ReapEvery     time.Duration
-	ExchangeEvery time.Duration
+type GCOptions struct {
+	Grace               time.Duration // minimum age of a tombstone before it is collected
+	Interval            time.Duration
+	AntiEntropyInterval time.Duration
 	// Silent, if not 0, lets a node that restarts with an empty disk, and so a new ID, replace its old ID in the layout
 	// automatically once the old ID has been down for this long (the settings auto_join and silent_ms). If it is 0,
 	// all layout changes are left to the operator.
 	Silent time.Duration
 }
 
-// ForgetSoon returns settings with which tombstone GC runs continuously, including during faults. The grace period is
+// FastGC returns settings with which tombstone GC runs continuously, including during faults. The grace period is
 // still longer than a put's timeout, so that a late retry cannot resurrect a deleted value.
-func ForgetSoon() Forget {
-	return Forget{Grace: 2 * time.Second, ReapEvery: time.Second, ExchangeEvery: 10 * time.Second}
+func FastGC() GCOptions {
+	return GCOptions{Grace: 2 * time.Second, Interval: time.Second, AntiEntropyInterval: 10 * time.Second}
 }
 
 // enableAutoReplace changes the cluster settings, as an operator would, so that a node that lost its disk rejoins
-// automatically after Forget.Silent.
+// automatically after GCOptions.Silent.
 func (l *Lab) enableAutoReplace(ctx context.Context) error {
-	f := l.opts.Forget
+	f := l.opts.GC
 	if f.Silent == 0 {
 		return nil
 	}
@@ -44,10 +44,10 @@ func (l *Lab) enableAutoReplace(ctx context.Context) error {
 	return err
 }
 
-// DrawForgets generates a fault plan of length d for testing garbage collection. One of the crashed nodes may restart
+// DrawDiskLosses generates a fault plan of length d for testing garbage collection. One of the crashed nodes may restart
 // with an empty disk or with an older copy of its disk. At most one does, because one of the two replicas that
 // acknowledged a write must survive.
-func DrawForgets(seed uint64, nodes []string, d time.Duration) Plan {
+func DrawDiskLosses(seed uint64, nodes []string, d time.Duration) Plan {
 	plan := Draw(seed, nodes, d, append(AllFaults(), FaultKill, FaultPower))
 	r := rand.New(rand.NewPCG(seed, hashString("disks")))
 	var crashes []Step
@@ -86,10 +86,10 @@ var backgroundWorkMetrics = []string{
 	"henge_expired_values_reclaimed_total", "henge_fenced_total", "henge_actor_alarms_total", "henge_exchange_wrong_leaves_total",
 }
 
-// ComeToRest waits up to ten minutes for all members to finish their background work, and returns the work that
+// AwaitQuiescence waits up to ten minutes for all members to finish their background work, and returns the work that
 // remains. A key that has had a retried write cannot be pruned for 16 minutes, so if only pruning remains, it waits that
 // much longer. It sends only status requests.
-func (l *Lab) ComeToRest(ctx context.Context) []checker.Work {
+func (l *Lab) AwaitQuiescence(ctx context.Context) []checker.Work {
 	for began := time.Now(); ; {
 		left, done := l.pendingWork(ctx)
 		timeout := quiesceTimeout
@@ -129,11 +129,11 @@ func (l *Lab) pendingWork(ctx context.Context) (left []checker.Work, done bool) 
 	return left, done
 }
 
-// Efforts returns each member's counters of background work: read repair, hinted handoff, anti-entropy, rebalancing and
+// WorkCounters returns each member's counters of background work: read repair, hinted handoff, anti-entropy, rebalancing and
 // garbage collection.
-func (l *Lab) Efforts() (done []checker.Effort) {
+func (l *Lab) WorkCounters() (done []checker.WorkCounters) {
 	for _, n := range l.Members() {
-		e := checker.Effort{Node: n.name, Count: map[string]float64{}}
+		e := checker.WorkCounters{Node: n.name, Count: map[string]float64{}}
 		for name, value := range l.gatherMetrics(n) {
 			if slices.Contains(backgroundWorkMetrics, name) {
 				e.Count[name] = value
@@ -178,18 +178,18 @@ func (l *Lab) countGCEvents() {
 }
 
 // CheckQuiescence checks that the replicas converge without client traffic (law 2), and that the cluster then stays
-// idle. It sends the final reads of the workload, and requires a grace period as short as that of ForgetSoon.
+// idle. It sends the final reads of the workload, and requires a grace period as short as that of FastGC.
 func (l *Lab) CheckQuiescence(ctx context.Context, w Workload) (checker.Report, []checker.Dump) {
-	left := l.ComeToRest(ctx)
+	left := l.AwaitQuiescence(ctx)
 	sleep(ctx, readRepairDelay) // let the metrics catch up: a tombstone GC round is counted only after all nodes have responded
-	before := l.Efforts()
+	before := l.WorkCounters()
 	sleep(ctx, quiescentPeriod)
 	dumps := l.Dump(ctx, w)
 	l.ReadAll(ctx, w, history.Final)
 	sleep(ctx, readRepairDelay)
-	pending := make([]checker.Debt, len(left))
+	pending := make([]checker.HintBacklog, len(left))
 	for i, n := range left {
-		pending[i] = checker.Debt{Node: n.Node, Hints: n.Hints}
+		pending[i] = checker.HintBacklog{Node: n.Node, Hints: n.Hints}
 	}
-	return checker.Report{checker.Rest(left, before, l.Efforts()), checker.Converged(dumps, pending), checker.Narrow(dumps)}, dumps
+	return checker.Report{checker.Quiescent(left, before, l.WorkCounters()), checker.Converged(dumps, pending), checker.Pruned(dumps)}, dumps
 }

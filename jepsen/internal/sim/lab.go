@@ -23,7 +23,7 @@ type Options struct {
 	Spares   int           // extra nodes, which stay off until a layout change adds them
 	Seed     uint64        // determines all random choices
 	Detect   time.Duration // minimum time to detect a failed node; default 5 s
-	Forget   Forget        // pace of tombstone garbage collection and anti-entropy
+	GC       GCOptions     // pace of tombstone garbage collection and anti-entropy
 	Skew     time.Duration // maximum clock offset, chosen at random at each node start
 	Logger   *slog.Logger  // receives the nodes' logs; nil discards them
 

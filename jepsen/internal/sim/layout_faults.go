@@ -12,28 +12,28 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// Twist is an interruption of a layout change in progress.
-type Twist string
+// Interruption is what happens to a layout change while it is in progress.
+type Interruption string
 
 // The ways in which a layout change can be interrupted.
 const (
-	TwistPause  Twist = "pause"  // the layout change is paused, and later resumed
-	TwistRevert Twist = "revert" // the layout change is reverted
-	TwistAmend  Twist = "amend"  // the joining or leaving node fails permanently; the operator amends the change if necessary
-	TwistSilent Twist = "silent" // the joining node fails permanently; the cluster must finish the layout change without an operator
+	InterruptPause  Interruption = "pause"  // the layout change is paused, and later resumed
+	InterruptRevert Interruption = "revert" // the layout change is reverted
+	InterruptAmend  Interruption = "amend"  // the joining or leaving node fails permanently; the operator amends the change if necessary
+	InterruptSilent Interruption = "silent" // the joining node fails permanently; the cluster must finish the layout change without an operator
 )
 
-func (t Twist) descriptionSuffix() string {
+func (t Interruption) descriptionSuffix() string {
 	if t == "" {
 		return ""
 	}
 	return ", interrupted by: " + string(t)
 }
 
-// applyTwist interrupts the step's layout change after a short delay, as its Twist specifies: by a pause, a revert or a
+// interruptChange interrupts the step's layout change after a short delay, as its Interruption specifies: by a pause, a revert or a
 // node failure. It returns false if the lab was closed.
-func (l *Lab) applyTwist(ctx context.Context, s Step) bool {
-	if s.Twist == "" {
+func (l *Lab) interruptChange(ctx context.Context, s Step) bool {
+	if s.Interruption == "" {
 		return true
 	}
 	after := s.At % (3 * time.Second) // a pseudorandom delay, derived from the step's random start time
@@ -45,14 +45,14 @@ func (l *Lab) applyTwist(ctx context.Context, s Step) bool {
 			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
 			err := op(p, ctx)
-			l.Sometimes.SawIf(err == nil, "a layout change was interrupted: "+string(s.Twist))
+			l.Sometimes.SawIf(err == nil, "a layout change was interrupted: "+string(s.Interruption))
 			return err == nil || errors.Is(err, request.ErrNoChange) // ErrNoChange: the layout change has already completed
 		})
 	}
-	switch s.Twist {
-	case TwistPause:
+	switch s.Interruption {
+	case InterruptPause:
 		return edit((*henge.Node).PauseChange) && sleep(ctx, 10*time.Second) && edit((*henge.Node).ResumeChange)
-	case TwistRevert:
+	case InterruptRevert:
 		if !edit((*henge.Node).RevertChange) {
 			return false
 		}
@@ -72,7 +72,7 @@ func (l *Lab) applyTwist(ctx context.Context, s Step) bool {
 }
 
 // DrawChanges generates a fault plan of length d with layout changes in random order: additions, removals, and at most
-// one replacement of a failed node. Some changes are interrupted (see Twist). At most one member and its replacement
+// one replacement of a failed node. Some changes are interrupted (see Interruption). At most one member and its replacement
 // fail permanently, because one of the two replicas that acknowledged a write must survive.
 func DrawChanges(seed uint64, members, spares []string, d time.Duration) Plan {
 	r := rand.New(rand.NewPCG(seed, hashString("changes")))
@@ -99,28 +99,28 @@ func DrawChanges(seed uint64, members, spares []string, d time.Duration) Plan {
 		}
 		plan = append(plan, step)
 	}
-	plan.drawTwists(rand.New(rand.NewPCG(seed, hashString("twists"))), swapped)
+	plan.drawInterruptions(rand.New(rand.NewPCG(seed, hashString("twists"))), swapped)
 	plan.drawReturns(rand.New(rand.NewPCG(seed, hashString("returns"))))
 	return plan
 }
 
-// drawTwists picks about half of the plan's layout changes to be interrupted, and gives each a random Twist.
-func (p Plan) drawTwists(r *rand.Rand, swapped bool) {
+// drawInterruptions picks about half of the plan's layout changes to be interrupted, and gives each a random Interruption.
+func (p Plan) drawInterruptions(r *rand.Rand, swapped bool) {
 	mayDie := !swapped
 	for i := range p {
 		s := &p[i]
 		switch r.IntN(8) {
 		case 0:
-			s.Twist = TwistPause
+			s.Interruption = InterruptPause
 		case 1:
-			s.Twist = TwistRevert
+			s.Interruption = InterruptRevert
 		case 2, 3:
 			if mayDie || s.Do == ChangeSwap {
-				s.Twist, mayDie = TwistAmend, false
+				s.Interruption, mayDie = InterruptAmend, false
 			}
 		case 4:
 			if s.Do != ChangeGo && (mayDie || s.Do == ChangeSwap) {
-				s.Twist, mayDie = TwistSilent, false
+				s.Interruption, mayDie = InterruptSilent, false
 			}
 		}
 	}

@@ -26,7 +26,7 @@ const operatorInterval = 2 * time.Second
 
 // How long a permanently failed member may block a layout change (rebalance) before the simulated operator makes the
 // change continue without it. The longer delay is for runs that test whether the cluster does so automatically
-// (TwistSilent).
+// (InterruptSilent).
 const (
 	amendDelay     = 20 * time.Second
 	autoAmendDelay = 6 * time.Minute
@@ -65,7 +65,7 @@ func (l *Lab) runLayoutChange(s Step) {
 		node.setMembership(true, true)
 	}
 	amendAfter := amendDelay
-	if s.Twist == TwistSilent {
+	if s.Interruption == InterruptSilent {
 		amendAfter = autoAmendDelay
 	}
 	if !l.applyWithRetry(ctx, layoutStepFor(s)) {
@@ -75,7 +75,7 @@ func (l *Lab) runLayoutChange(s Step) {
 	if s.Return != "" {
 		returning.Go(func() { l.returnExpelled(ctx, s) })
 	}
-	if l.applyTwist(ctx, s) && l.finishChange(ctx, amendAfter) {
+	if l.interruptChange(ctx, s) && l.finishChange(ctx, amendAfter) {
 		l.Sometimes.Saw("a layout change completed: " + string(s.Do))
 	}
 	returning.Wait()
@@ -124,7 +124,7 @@ func (l *Lab) changeMembers(s Step) {
 		steps = append(steps, henge.LayoutStep{Verb: ring.VerbReplicas, Replicas: s.Replicas})
 	}
 
-	if len(steps) > 0 && l.applyWithRetry(ctx, steps...) && l.applyTwist(ctx, s) && l.finishChange(ctx, amendDelay) {
+	if len(steps) > 0 && l.applyWithRetry(ctx, steps...) && l.interruptChange(ctx, s) && l.finishChange(ctx, amendDelay) {
 		l.Sometimes.Saw("a layout change completed: " + string(s.Do))
 	}
 }

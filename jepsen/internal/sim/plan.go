@@ -54,18 +54,18 @@ const (
 
 // Step is one scheduled action of a Plan. See Kind for the fields that each action uses.
 type Step struct {
-	At     time.Duration `json:"at"`
-	Do     Kind          `json:"do"`
-	Node   string        `json:"node,omitempty"`
-	Groups [][]string    `json:"groups,omitempty"`
-	From   string        `json:"from,omitempty"`
-	To     string        `json:"to,omitempty"`
-	Delay  time.Duration `json:"delay,omitempty"`
-	Loss   float64       `json:"loss,omitempty"`
-	Kept   int           `json:"kept,omitempty"`
-	Offset time.Duration `json:"offset,omitempty"`
-	Twist  Twist         `json:"twist,omitempty"`  // for a layout change: how it is interrupted, if at all
-	Return Return        `json:"return,omitempty"` // for ChangeSwap: how the expelled node comes back, if at all
+	At           time.Duration `json:"at"`
+	Do           Kind          `json:"do"`
+	Node         string        `json:"node,omitempty"`
+	Groups       [][]string    `json:"groups,omitempty"`
+	From         string        `json:"from,omitempty"`
+	To           string        `json:"to,omitempty"`
+	Delay        time.Duration `json:"delay,omitempty"`
+	Loss         float64       `json:"loss,omitempty"`
+	Kept         int           `json:"kept,omitempty"`
+	Offset       time.Duration `json:"offset,omitempty"`
+	Interruption Interruption  `json:"interruption,omitempty"` // for a layout change: how it is interrupted, if at all
+	Return       Return        `json:"return,omitempty"`       // for ChangeSwap: how the expelled node comes back, if at all
 
 	Used     int      `json:"used,omitempty"`
 	Joining  []string `json:"joining,omitempty"`
@@ -103,7 +103,7 @@ func (s Step) String() string {
 	case FaultRestore:
 		return fmt.Sprintf("the disk of %s is rolled back to its copy", s.Node)
 	case ChangeSwap:
-		return fmt.Sprintf("%s replaces %s%s", s.To, s.Node, s.Twist.descriptionSuffix())
+		return fmt.Sprintf("%s replaces %s%s", s.To, s.Node, s.Interruption.descriptionSuffix())
 	case FaultStall:
 		return fmt.Sprintf("%s stalls for %v", s.Node, s.Delay)
 	case FaultSlowDisk:
@@ -112,13 +112,13 @@ func (s Step) String() string {
 		return fmt.Sprintf("the disk of %s is %d%% full", s.Node, s.Used)
 	case ChangeMembers:
 		if s.Replicas != 0 {
-			return fmt.Sprintf("set N=%d, add %v, remove %v%s", s.Replicas, s.Joining, s.Leaving, s.Twist.descriptionSuffix())
+			return fmt.Sprintf("set N=%d, add %v, remove %v%s", s.Replicas, s.Joining, s.Leaving, s.Interruption.descriptionSuffix())
 		}
-		return fmt.Sprintf("add %v, remove %v%s", s.Joining, s.Leaving, s.Twist.descriptionSuffix())
+		return fmt.Sprintf("add %v, remove %v%s", s.Joining, s.Leaving, s.Interruption.descriptionSuffix())
 	case FaultReturn:
 		return s.Node + " comes back with its old data"
 	case FaultReset, FaultKill, faultLoseMachine, EndStart, ChangeAdd, ChangeGo:
-		return fmt.Sprintf("%s %s%s", s.Do, s.Node, s.Twist.descriptionSuffix())
+		return fmt.Sprintf("%s %s%s", s.Do, s.Node, s.Interruption.descriptionSuffix())
 	case EndHeal:
 	}
 	return string(s.Do)

@@ -75,12 +75,12 @@ func TestSometimes_ReportsMissingEvents(t *testing.T) {
 	}
 }
 
-func TestDrawForgets_LosesAtMostOneStoppedDisk(t *testing.T) {
+func TestDrawDiskLosses_LosesAtMostOneStoppedDisk(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}
 	kinds := map[Kind]int{}
 	for seed := range uint64(200) {
 		dead, copied, lost := "", "", 0
-		for _, s := range DrawForgets(seed, nodes, 2*time.Minute) {
+		for _, s := range DrawDiskLosses(seed, nodes, 2*time.Minute) {
 			kinds[s.Do]++
 			switch s.Do {
 			case FaultKill, FaultPower:

@@ -51,13 +51,13 @@ func (l *Lab) Recover(ctx context.Context) error {
 }
 
 // Drain waits up to five minutes for all hints to be delivered, and returns the final hint count of each member.
-func (l *Lab) Drain(ctx context.Context) []checker.Debt {
+func (l *Lab) Drain(ctx context.Context) []checker.HintBacklog {
 	for began := time.Now(); ; {
 		members := l.Members()
-		pending, total := make([]checker.Debt, 0, len(members)), int64(0)
+		pending, total := make([]checker.HintBacklog, 0, len(members)), int64(0)
 		for _, n := range members {
 			hints := n.Process().Status(ctx).Hints.Count
-			pending, total = append(pending, checker.Debt{Node: n.name, Hints: hints}), total+hints
+			pending, total = append(pending, checker.HintBacklog{Node: n.name, Hints: hints}), total+hints
 			l.recordHints(n.name, hints)
 		}
 		if total == 0 || time.Since(began) > drainTimeout || !sleep(ctx, time.Second+time.Duration(len(pending))) {
@@ -134,7 +134,7 @@ func (l *Lab) run(ctx context.Context, s Scenario) (evidence.Run, error) {
 		return evidence.Run{}, fmt.Errorf("recover: %w", err)
 	}
 	checkFinalState := l.checkAfterRepair
-	if s.Options.Forget.Grace > 0 {
+	if s.Options.GC.Grace > 0 {
 		checkFinalState = l.CheckQuiescence
 	}
 	finalReport, dumps := checkFinalState(ctx, s.Workload)
@@ -276,10 +276,10 @@ func (l *Lab) recordHints(name string, hints int64) {
 	l.hintSeries = evidence.Owe(l.hintSeries, name, l.Now(), hints)
 }
 
-// countersByNode returns each member's counters of background work (see Efforts), keyed by node name.
+// countersByNode returns each member's counters of background work (see WorkCounters), keyed by node name.
 func (l *Lab) countersByNode() map[string]evidence.Counts {
 	counts := make(map[string]evidence.Counts)
-	for _, e := range l.Efforts() {
+	for _, e := range l.WorkCounters() {
 		counts[e.Node] = e.Count
 	}
 	return counts

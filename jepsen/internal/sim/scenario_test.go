@@ -93,10 +93,10 @@ func TestRun_BriefEndsWithoutValues(t *testing.T) {
 
 // With a short grace period, Run also checks that the cluster collects its tombstones and then stays idle.
 func TestRun_ChecksQuiescence(t *testing.T) {
-	pace := ForgetSoon()
+	pace := FastGC()
 	pace.Silent = 10 * time.Second
 	out := checkScenario(t, Scenario{
-		Options: Options{Nodes: 3, Seed: 1, Forget: pace}, Length: 20 * time.Second, Brief: true,
+		Options: Options{Nodes: 3, Seed: 1, GC: pace}, Length: 20 * time.Second, Brief: true,
 		Workload: Workload{Clients: 3, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true},
 	})
 

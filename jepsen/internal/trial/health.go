@@ -76,16 +76,16 @@ func awaitFormatLevel(ctx context.Context, n *cluster.Node) (s request.Status, e
 }
 
 // waitForHints waits up to drainTimeout for all hints to be delivered, and returns the final hint count of each member.
-func (t *testRun) waitForHints(ctx context.Context) ([]checker.Debt, error) {
+func (t *testRun) waitForHints(ctx context.Context) ([]checker.HintBacklog, error) {
 	for began := time.Now(); ; {
-		var pending []checker.Debt
+		var pending []checker.HintBacklog
 		total := int64(0)
 		for _, n := range t.testbed.field.Members() {
 			s, err := n.Status(ctx)
 			if err != nil {
 				return nil, fmt.Errorf("get pending hints of %s: %w", n.Name, err)
 			}
-			pending = append(pending, checker.Debt{Node: n.Name, Hints: s.Hints.Count})
+			pending = append(pending, checker.HintBacklog{Node: n.Name, Hints: s.Hints.Count})
 			total += s.Hints.Count
 		}
 		if total == 0 || time.Since(began) > drainTimeout || !sleep(ctx, time.Second) {

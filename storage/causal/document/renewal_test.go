@@ -105,7 +105,7 @@ func (c *testCluster) expect(now int64, want string) {
 // snapshot returns the update that restores a replica's document, and the document's expiry.
 func (c *testCluster) snapshot(replica int) (update string, expiry int64) {
 	o := c.replicas[replica].o
-	fields, err := FieldExpiryIn(o, o.Live(c.now))
+	fields, err := FieldExpiry(o, o.Live(c.now))
 	c.check(err)
 	body, err := json.Marshal(Update{Restore: &Snapshot{Document: []byte(c.read(replica)), FieldExpiry: fields}})
 	c.check(err)

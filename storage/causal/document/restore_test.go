@@ -20,7 +20,7 @@ func (r *testReplica) restoreFrom(source *testReplica, now int64) error {
 	if err != nil {
 		return err
 	}
-	fields, err := FieldExpiry(live)
+	fields, err := FieldExpiry(nil, live)
 	if err != nil {
 		return err
 	}

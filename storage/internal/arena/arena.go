@@ -84,19 +84,6 @@ func (c *Cache) UsedBytes() (bytes int) {
 	return bytes
 }
 
-// Clear removes all entries.
-func (c *Cache) Clear() {
-	for i := range c.shards {
-		s := &c.shards[i]
-		s.mu.Lock()
-		clear(s.index)
-		clear(s.filled)
-		s.active = 0
-		s.deadBytes = 0
-		s.mu.Unlock()
-	}
-}
-
 // Fits reports whether an entry is small enough to be cached.
 func (c *Cache) Fits(name, value []byte) bool { return c.shards[0].fits(entrySize(name, value)) }
 

@@ -59,10 +59,10 @@ func TestCache_ReturnsLatestValue(t *testing.T) {
 			t.Errorf("seed %d: no lookup was a hit", seed)
 		}
 
-		c.Clear()
 		for name := range last {
+			c.Remove([]byte(name))
 			if _, known := c.Get(nil, []byte(name)); known {
-				t.Fatalf("seed %d: %s is still cached after clear", seed, name)
+				t.Fatalf("seed %d: %s is still cached after its removal", seed, name)
 			}
 		}
 	}
