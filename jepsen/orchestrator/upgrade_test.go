@@ -22,8 +22,20 @@ func (i *image) configure(o *henge.Options) {
 	join, level := o.Seams.Membership, int(i.level.Load())
 	o.Seams.Membership = func(self ring.Peer) (replication.Membership, error) {
 		self.Level = level
-		return join(self)
+		view, err := join(self)
+		return gossipAtLevel{view.(*podGossip), level}, err
 	}
+}
+
+// gossipAtLevel announces another format level than its node supports.
+type gossipAtLevel struct {
+	*podGossip
+	level int
+}
+
+func (g gossipAtLevel) Announce(self ring.Peer) {
+	self.Level = g.level
+	g.podGossip.Announce(self)
 }
 
 // deploy replaces all replicas by new ones with empty volumes, and returns the status afterwards.
