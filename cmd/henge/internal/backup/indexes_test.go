@@ -78,7 +78,7 @@ func (c indexlessCluster) CreateIndex(context.Context, string, string, ...string
 	return request.Index{}, c.err
 }
 
-// A format level without indexes is a warning, a transient failure fails the restore, and the next run adds the index.
+// A rejection of the index is a warning, a transient failure fails the restore, and the next run adds the index.
 func TestRestore_IndexNotCreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
@@ -99,7 +99,7 @@ func TestRestore_IndexNotCreated(t *testing.T) {
 	})
 }
 
-// A restore passes on the warning of an index, because the target may have older rules than the source.
+// A restore passes on the warning of an index.
 func TestRestore_IndexWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()

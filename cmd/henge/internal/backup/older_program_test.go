@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,16 +17,19 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// newerCluster reports a format level that this program does not support.
-type newerCluster struct{ *testCluster }
+// clusterAtLevel reports another format level than it has.
+type clusterAtLevel struct {
+	*testCluster
+	level int
+}
 
-func (c newerCluster) View(ctx context.Context) (request.View, error) {
+func (c clusterAtLevel) View(ctx context.Context) (request.View, error) {
 	view, err := c.testCluster.View(ctx)
 	if err != nil {
 		return view, err
 	}
 	status := *view.Nodes[0].Status
-	status.Level = ring.Level + 1
+	status.Level = c.level
 	view.Nodes = slices.Clone(view.Nodes)
 	view.Nodes[0].Status = &status
 	return view, nil
@@ -40,6 +44,19 @@ func restoreNotices(t *testing.T, c *testCluster, dir, bucket, as string) (notic
 	return notices
 }
 
+// A backup of an outdated cluster is refused. A node that has no level yet is not mistaken for one.
+func TestBackup_OutdatedCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 0)
+		for level, isRefused := range map[int]bool{0: false, ring.MinLevel - 1: true, ring.MinLevel: false} {
+			err := tryBackup(t, clusterAtLevel{c, level}, t.TempDir(), Options{}).err
+			if errors.Is(err, request.ErrLevel) != isRefused {
+				t.Errorf("at level %d: got %v, want ErrLevel: %t", level, err, isRefused)
+			}
+		}
+	})
+}
+
 // A program that is older than the cluster warns and still saves. A restore repeats the warning, until a current program
 // has backed up the bucket, even if that is unchanged.
 func TestBackup_OlderThanCluster(t *testing.T) {
@@ -48,7 +65,7 @@ func TestBackup_OlderThanCluster(t *testing.T) {
 		c.create(t, "carts", wire.BucketChange{})
 		c.put(t, "carts", "k", "v")
 
-		wantContains(t, mustBackup(t, newerCluster{c}, dir).notices, "warning", "omits newer settings")
+		wantContains(t, mustBackup(t, clusterAtLevel{c, ring.Level + 1}, dir).notices, "warning", "omits newer settings")
 		wantRestored(t, c, dir, "carts", map[string]string{"k": "v"})
 		wantContains(t, restoreNotices(t, c, dir, "carts", "first"), "warning", "newer settings are missing")
 

@@ -36,9 +36,6 @@ func (r *backupRun) backUpTokens(ctx context.Context) error {
 	case errors.Is(err, request.ErrForbidden), errors.Is(err, request.ErrUnauthenticated):
 		r.Notify("tokens are not backed up: that needs the admin right")
 		return nil
-	case errors.Is(err, errors.ErrUnsupported):
-		r.Notify("tokens are not backed up: the node's release cannot export them")
-		return nil
 	case err != nil:
 		return fmt.Errorf("export tokens: %w", err)
 	}
