@@ -263,7 +263,7 @@ func (g *Gossip) memberlistConfig(ctx context.Context) (*memberlist.Config, erro
 	}
 	if g.opts.Guard != nil {
 		c.Transport = newSecureTransport(c.Transport, g)
-		c.UDPBufferSize -= len(g.opts.Guard.SealOwn(nil)) // leave space for the encryption overhead
+		c.UDPBufferSize -= len(g.opts.Guard.Seal(nil)) // leave space for the encryption overhead
 	}
 	c.Transport = newCheckedTransport(c.Transport, g.log)
 	return c, nil

@@ -17,7 +17,7 @@ const (
 	metaVersion  = 1
 	flagLeaving  = 1 << 0
 	flagSecured  = 1 << 1 // the node has the cluster secret
-	flagSalted   = 1 << 2 // the node can decrypt packets that use per-sender keys
+	flagSalted   = 1 << 2 // release 0.13.0 uses its per-sender key only for a node with this flag
 	clusterBytes = 16
 	maxStringLen = 255 // the length prefix is one byte
 )
@@ -32,10 +32,7 @@ func encodeMeta(p ring.Peer) ([]byte, error) {
 		flags |= flagLeaving
 	}
 	if p.Secured {
-		flags |= flagSecured
-	}
-	if p.Salted {
-		flags |= flagSalted
+		flags |= flagSecured | flagSalted
 	}
 
 	b := []byte{metaVersion, flags}
@@ -100,6 +97,5 @@ func decodeMeta(b []byte) (ring.Peer, error) {
 
 	p.Leaving = header[1]&flagLeaving != 0
 	p.Secured = header[1]&flagSecured != 0
-	p.Salted = header[1]&flagSalted != 0
 	return p, nil
 }

@@ -179,3 +179,10 @@ func TestDialableAddr_WildcardHost(t *testing.T) {
 		}
 	}
 }
+
+// A node with the secret also announces that it reads per-sender keys, which release 0.13.0 checks before it uses its own.
+func TestMeta_SecuredFlags(t *testing.T) {
+	if flags := must.Get(encodeMeta(ring.Peer{ID: 1, Secured: true}))(t)[1]; flags != 0b110 {
+		t.Errorf("the flags are %03b, want 110", flags)
+	}
+}

@@ -22,10 +22,8 @@ type Guard interface {
 	Accept(conn net.Conn) (net.Conn, ring.NodeID, error)
 	// Plain reports whether processes without the secret are accepted too.
 	Plain() bool
-	// Seal encrypts a packet for any process that has the secret. SealOwn uses a per-sender key, and is for processes
-	// whose ring.Peer is Salted. Open decrypts both forms.
+	// Seal encrypts a packet for any process that has the secret, and Open decrypts it.
 	Seal(packet []byte) []byte
-	SealOwn(packet []byte) []byte
 	Open(b []byte) (packet []byte, ok bool)
 }
 
@@ -150,12 +148,9 @@ func (s *secureTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return s.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-// WriteToAddress sends a packet, encrypted in the strongest form that the peer can read.
+// WriteToAddress sends a packet, encrypted if the peer has the secret or plaintext is not allowed.
 func (s *secureTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	switch {
-	case s.peerAt(a).Salted:
-		b = s.g.opts.Guard.SealOwn(b)
-	case s.shouldEncrypt(a):
+	if s.shouldEncrypt(a) {
 		b = s.g.opts.Guard.Seal(b)
 	}
 	return s.Transport.WriteTo(b, a.Addr)

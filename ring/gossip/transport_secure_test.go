@@ -22,7 +22,7 @@ func withSecret(t *testing.T, text string, plain *atomic.Bool) func(*Options) {
 		t.Fatal(err)
 	}
 	return func(o *Options) {
-		o.Self.Secured, o.Self.Salted = true, true
+		o.Self.Secured = true
 		o.Guard, err = secret.NewGuard(s, secret.Options{Node: o.Self.ID, Now: time.Now, Plain: plain.Load, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
@@ -43,56 +43,6 @@ func TestSecureTransport_RequiresSameSecret(t *testing.T) {
 			if got := w.peerNames(i); got != want {
 				t.Errorf("%d sees %s, want %s", i, got, want)
 			}
-		}
-	})
-}
-
-// legacyGuard behaves like an older release that can decrypt only packets with the shared key.
-type legacyGuard struct{ Guard }
-
-func (r legacyGuard) SealOwn(packet []byte) []byte { return r.Seal(packet) }
-
-func (r legacyGuard) Open(b []byte) (packet []byte, ok bool) {
-	if len(b) > 0 && b[0] != 1 {
-		return nil, false
-	}
-	return r.Guard.Open(b)
-}
-
-// Nodes stay connected during a rolling upgrade that includes a rollback. Afterwards all use per-sender keys.
-func TestSecureTransport_RollingUpgradeToSenderKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newTestCluster(t)
-		newer := withSecret(t, secret.New(), &atomic.Bool{})
-		older := func(o *Options) {
-			newer(o)
-			o.Self.Salted, o.Guard = false, legacyGuard{o.Guard}
-		}
-
-		w.startAll(3, older)
-		for step, i := range []int{1, 2, 1, 1, 3} {
-			change := newer
-			if step == 2 {
-				change = older
-			}
-			w.close(i)
-			w.start(i, change, func(o *Options) { o.Self.Nonce += uint64(100 * (step + 1)) })
-			w.waitFor(time.Minute, "all nodes see each other", func() bool { return w.allSee(3) })
-			for range 60 {
-				if time.Sleep(time.Second); !w.allSee(3) {
-					t.Fatalf("a peer was lost after step %d", step)
-				}
-			}
-		}
-
-		w.net.mu.Lock()
-		clear(w.net.kinds[:])
-		w.net.mu.Unlock()
-		time.Sleep(time.Minute)
-		w.net.mu.Lock()
-		defer w.net.mu.Unlock()
-		if common, own := w.net.kinds[1], w.net.kinds[2]; common > 0 || own < 60 {
-			t.Errorf("%d packets used the shared key, and %d a per-sender key", common, own)
 		}
 	})
 }

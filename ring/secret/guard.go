@@ -95,14 +95,10 @@ func (g *Guard) Ends() time.Time { return g.state.Load().expires }
 // Plain reports whether nodes and clients without the secret are accepted too.
 func (g *Guard) Plain() bool { return g.opts.Plain() }
 
-// Seal encrypts a gossip packet with the shared key, which every node can decrypt.
+// Seal encrypts a gossip packet with this process's own key.
 func (g *Guard) Seal(packet []byte) []byte { return g.Secret().Seal(packet) }
 
-// SealOwn encrypts a gossip packet with this process's own key. Use it only for a node that has announced support for
-// per-sender keys (ring.Peer.Salted).
-func (g *Guard) SealOwn(packet []byte) []byte { return g.Secret().SealOwn(packet) }
-
-// Open decrypts a packet from Seal or SealOwn. It reports false if the packet fails authentication.
+// Open decrypts a packet from Seal. It reports false if the packet fails authentication.
 func (g *Guard) Open(b []byte) (packet []byte, ok bool) { return g.Secret().Open(b) }
 
 // verifyPeer checks that the remote side has a node certificate from a trusted secret. It ignores the validity period,

@@ -13,15 +13,16 @@ import (
 // cluster sends that many within weeks. Each process therefore derives its own packet key from the secret and a random
 // salt. The first byte of a packet identifies the form:
 //
-//	Seal      1 | nonce, 12 | packet | tag, 16             shared key
-//	SealOwn   2 | salt, 16 | nonce, 12 | packet | tag, 16  per-sender key
+//	1 | nonce, 12 | packet | tag, 16             shared key
+//	2 | salt, 16 | nonce, 12 | packet | tag, 16  per-sender key
 //
-// Older releases read only the first form. Plaintext memberlist packets with a label start with 244.
+// Seal writes the second form, but release 0.13.0 still sends the first to a process whose metadata it lacks. Plaintext
+// memberlist packets with a label start with 244.
 const (
 	packetSharedKey = 1
 	packetSenderKey = 2
 	saltSize        = 16
-	// Overhead is the number of bytes that Seal adds to a packet.
+	// Overhead is the number of bytes that both forms add to a packet, besides the salt.
 	Overhead = 1 + 12 + 16
 	// maxSenders limits the cache of per-sender keys. It exceeds the maximum cluster size.
 	maxSenders = 8192
@@ -49,23 +50,14 @@ func (k *keySet) deriveSenderKey(salt [saltSize]byte) (cipher.AEAD, error) {
 	return newPacketAEAD(raw)
 }
 
-// Seal encrypts a gossip packet with the key that all nodes share. It is for receivers that may not support per-sender
-// keys (SealOwn), because their release is older or unknown.
+// Seal encrypts a gossip packet with this process's own key.
 func (s *Secret) Seal(packet []byte) []byte {
-	b := make([]byte, 1, Overhead+len(packet))
-	b[0] = packetSharedKey
-	return s.keys[0].packets.Seal(b, nil, packet, nil)
-}
-
-// SealOwn encrypts a gossip packet with this process's own key.
-func (s *Secret) SealOwn(packet []byte) []byte {
 	b := make([]byte, 1, saltSize+Overhead+len(packet))
 	b[0] = packetSenderKey
 	return s.local.key.Seal(append(b, s.local.salt[:]...), nil, packet, nil)
 }
 
-// Open decrypts a packet from Seal or SealOwn. It reports false if none of the trusted secrets authenticates the
-// packet.
+// Open decrypts a packet of either form. It reports false if none of the trusted secrets authenticates the packet.
 func (s *Secret) Open(b []byte) (packet []byte, ok bool) {
 	switch {
 	case len(b) >= Overhead && b[0] == packetSharedKey:
@@ -80,7 +72,7 @@ func (s *Secret) Open(b []byte) (packet []byte, ok bool) {
 	return packet, ok
 }
 
-// openWithSenderKey decrypts a packet from SealOwn. It caches a sender's key only after a packet has authenticated, so
+// openWithSenderKey decrypts a packet from Seal. It caches a sender's key only after a packet has authenticated, so
 // that forged salts cannot fill the cache.
 func (s *Secret) openWithSenderKey(salt [saltSize]byte, b []byte) (packet []byte, ok bool) {
 	s.mu.Lock()

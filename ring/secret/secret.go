@@ -76,7 +76,7 @@ func Parse(text []byte) (*Secret, error) {
 		return nil, fmt.Errorf("found %d secrets: want one, or two during a rotation", len(s.keys))
 	}
 
-	// A random salt gives this process a gossip key of its own; see SealOwn.
+	// A random salt gives this process a gossip key of its own; see Seal.
 	_, _ = rand.Read(s.local.salt[:]) // crypto/rand.Read never fails
 	var err error
 	s.local.key, err = s.keys[0].deriveSenderKey(s.local.salt)

@@ -90,7 +90,7 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 		"old secret is still trusted":   {mustParse(t, one), mustParse(t, other, one), true},
 		"new secret is already trusted": {mustParse(t, other, one), mustParse(t, one, other), true},
 	} {
-		own := tc.from.SealOwn(packet)
+		own := tc.from.Seal(packet)
 		for range 2 { // the first pass derives the sender's key, and the second uses the cache
 			if got, ok := tc.to.Open(own); ok != tc.ok || ok && !bytes.Equal(got, packet) {
 				t.Errorf("%s, with a per-sender key: %q, %v", name, got, ok)
@@ -104,13 +104,13 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 			own[i]--
 		}
 
-		sealed := tc.from.Seal(packet)
+		sealed := tc.from.keys[0].packets.Seal([]byte{packetSharedKey}, nil, packet, nil) // as release 0.13.0 can send it
 		got, ok := tc.to.Open(sealed)
 		if ok != tc.ok || ok && !bytes.Equal(got, packet) {
 			t.Errorf("%s: %q, %v", name, got, ok)
 		}
-		if bytes.Contains(sealed, packet) || len(sealed) != len(packet)+Overhead {
-			t.Errorf("%s: the packet is sent as %q", name, sealed)
+		if bytes.Contains(own, packet) || len(own) != len(packet)+saltSize+Overhead {
+			t.Errorf("%s: the packet is sent as %q", name, own)
 		}
 		for i := range sealed {
 			if sealed[i]++; tc.ok {
@@ -122,7 +122,7 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 		}
 	}
 
-	if a, b := mustParse(t, one).SealOwn(nil), mustParse(t, one).SealOwn(nil); bytes.Equal(a[:1+saltSize], b[:1+saltSize]) {
+	if a, b := mustParse(t, one).Seal(nil), mustParse(t, one).Seal(nil); bytes.Equal(a[:1+saltSize], b[:1+saltSize]) {
 		t.Error("two processes have the same salt")
 	}
 	for _, short := range []string{"", "\x01", "\x02", strings.Repeat("\x02", saltSize+Overhead-1), "\xf4\x05hengeplain", strings.Repeat("\x01", Overhead-1)} {
