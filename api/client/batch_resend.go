@@ -88,8 +88,7 @@ func nextResend(r *batchRound) resend {
 	return next
 }
 
-// selectResends returns each key's items from the first one that has failed. Nodes up to version 0.6 go on after a failed
-// item, and skip its retry only if that comes with the later ones.
+// selectResends returns each key's items from the first one that has failed, so that they keep their order.
 func (r *batchRound) selectResends(hasFailed func(i int) bool) []int {
 	failedKeys := make(map[string]bool)
 	return slices.DeleteFunc(slices.Clone(r.part), func(i int) bool {
@@ -122,8 +121,8 @@ func (r *batchRound) isReadBeforeWrite(i int) bool {
 	})
 }
 
-// mayBeCutOff reports whether the items to resend suggest that their node is on the wrong side of a network partition. Up
-// to release 0.9.0, a node reports such items as expired, but expiries beside successes show only that it is busy.
+// mayBeCutOff reports whether the items to resend suggest that their node is on the wrong side of a network partition.
+// Expiries beside successes show only that it is busy.
 func (r *batchRound) mayBeCutOff(resends []int) bool {
 	return slices.ContainsFunc(resends, func(i int) bool {
 		err := r.results[i].Err

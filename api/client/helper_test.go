@@ -83,7 +83,7 @@ func serveInMemory(t *testing.T, h ...http.Handler) client.Options {
 		lane := &quick.Lane{
 			Server: server, Takes: func(string) bool { return true }, HungUp: func(context.Context) bool { return false }, Ended: func() {},
 		}
-		if _, old := h.(legacyNode); !old {
+		if _, isOther := h.(otherService); !isOther {
 			lanes[host+":80"] = lane
 		}
 		var serving sync.WaitGroup

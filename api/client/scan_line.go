@@ -48,7 +48,7 @@ func parsePlainGet(line []byte) (n int, value request.Value, isPlain bool) {
 	value.Siblings = []request.Sibling{sibling}
 	value.Context = request.Context(p.readField(`,"context":"`))
 	value.ETag = string(p.readField(`,"etag":"`))
-	value.Answers, _ = wire.ParseAnswers(string(p.readField(`,"answers":"`))) // zero from nodes before 0.4.0
+	value.Answers, _ = wire.ParseAnswers(string(p.readField(`,"answers":"`))) // zero if the field is malformed
 	return n, value, err == nil && string(p.rest) == "}\n"
 }
 

@@ -2,12 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 
-	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 )
 
@@ -72,27 +69,17 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	return c.doAdminWrite(ctx, op, nil, nil)
 }
 
-// ExportTokens returns the records of all tokens, sorted by name. It requires the admin right. If the node runs
-// version 0.3 or older, the error matches errors.ErrUnsupported.
+// ExportTokens returns the records of all tokens, sorted by name. It requires the admin right.
 func (c *Client) ExportTokens(ctx context.Context) ([]TokenRecord, error) {
 	export, err := getJSON[wire.TokenExport](ctx, c, newAdminOp("export tokens", http.MethodGet, wire.TokenRecords))
-	return export.Tokens, unsupportedIfNoRoute(err)
+	return export.Tokens, err
 }
 
 // ImportToken adds a token that ExportTokens returned, so that its secret is valid in this cluster too. It
 // requires the admin right, and caps the token's expiry as CreateToken does. Importing a token twice changes
-// nothing. If a different token has the same name or secret, the error matches request.ErrPrecondition; if the
-// node runs version 0.3 or older, errors.ErrUnsupported.
+// nothing. If a different token has the same name or secret, the error matches request.ErrPrecondition.
 func (c *Client) ImportToken(ctx context.Context, record TokenRecord) (ImportedToken, error) {
-	imported, err := sendJSON[ImportedToken](ctx, c, newAdminOp("import token", http.MethodPost, wire.TokenRecords), record)
-	return imported, unsupportedIfNoRoute(err)
-}
-
-func unsupportedIfNoRoute(err error) error {
-	if errors.Is(err, problem.ErrNoRoute) {
-		return fmt.Errorf("%w by the node's version: %w", errors.ErrUnsupported, err)
-	}
-	return err
+	return sendJSON[ImportedToken](ctx, c, newAdminOp("import token", http.MethodPost, wire.TokenRecords), record)
 }
 
 func (c *Client) putToken(ctx context.Context, opName, name, condition string, change TokenChange) (NewToken, error) {

@@ -191,22 +191,6 @@ func TestImportToken_SecretWorksInAnotherCluster(t *testing.T) {
 	})(t)
 }
 
-func TestExportTokens_OlderNode(t *testing.T) {
-	inBubble(func(t *testing.T) {
-		h := openNode(t).Handler()
-		c := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r.RequestURI = strings.Replace(r.RequestURI, "token-records", "unknown", 1)
-			r.URL.Path = strings.Replace(r.URL.Path, "token-records", "unknown", 1)
-			h.ServeHTTP(w, r)
-		}))
-		_, exportErr := c.ExportTokens(t.Context())
-		_, importErr := c.ImportToken(t.Context(), client.TokenRecord{})
-		if !errors.Is(exportErr, errors.ErrUnsupported) || !errors.Is(importErr, errors.ErrUnsupported) {
-			t.Errorf("export: %v; import: %v", exportErr, importErr)
-		}
-	})(t)
-}
-
 func TestToken_TokenNowOnEveryRequest(t *testing.T) {
 	var wrong, requests atomic.Int64
 	node := &fakeNode{}

@@ -250,7 +250,7 @@ func (b *BatchResult) Request(i *request.Item) (r request.BatchResult) {
 	}
 	r.Value.Context = request.Context(b.Context)
 	r.Value.ETag = b.ETag
-	r.Value.Answers, _ = ParseAnswers(b.Answers) // zero after a failed read, and from nodes before 0.4.0
+	r.Value.Answers, _ = ParseAnswers(b.Answers) // zero after a failed read
 	if b.Sibling != nil && b.Status == http.StatusOK {
 		r.Value.Siblings = []request.Sibling{b.Sibling.Request()}
 	}

@@ -21,8 +21,7 @@ const (
 // every Pulse.
 const ChangesPulse = 15 * time.Second
 
-// FeedProgress is the request header with which an NDJSON feed, given the value "true", includes EventCursor. It is not
-// a query parameter and lacks the prefix Henge-, so that older nodes ignore it.
+// FeedProgress is the request header with which an NDJSON feed, given the value "true", includes EventCursor.
 const FeedProgress = "Feed-Progress"
 
 // LastEventID is the header that a browser's EventSource sends to resume a feed.

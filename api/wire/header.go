@@ -26,30 +26,27 @@ const (
 	Trace       = "Traceparent"      // W3C trace context
 	ClusterID   = "Henge-Cluster"    // cluster ID that the client expects, or that the node has
 	KeySent     = "Henge-Key"        // percent-encoded copy of the key; see KeyHeader
-	// IfExpiresAt makes a write conditional on the value's expiry time (request.WriteOptions.IfExpires). It lacks the
-	// prefix Henge- because older nodes reject unknown headers with that prefix, and an update must still work against
-	// them.
+	// IfExpiresAt makes a write conditional on the value's expiry time (request.WriteOptions.IfExpires).
 	IfExpiresAt = "If-Expires-At"
 	// RetryAge is the time since the first attempt of a write was sent, in milliseconds (request.WriteOptions.RetryAge).
-	// Like IfExpiresAt, it lacks the prefix so that older nodes ignore it.
 	RetryAge = "Retry-Age"
-	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. Older nodes ignore
-	// it too. Newer ones respond to it with Time, the current cluster time in the same form.
+	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. A node responds
+	// to it with Time, the current cluster time in the same form.
 	AttemptDeadline = "Attempt-Deadline"
 	// ExpiredStatus, with the value 409, replaces the status 408 of an attempt that has missed its deadline, because
-	// browsers resend a request after 408. Older nodes ignore it too.
+	// browsers resend a request after 408.
 	ExpiredStatus = "Expired-Status"
-	// ReadIntent, with the value IntentUpdate, is request.ReadOptions.ForUpdate. Older nodes ignore it too.
+	// ReadIntent, with the value IntentUpdate, is request.ReadOptions.ForUpdate.
 	ReadIntent   = "Read-Intent"
 	IntentUpdate = "update"
-	// UpdateAge is request.ReadOptions.UpdateAge, in milliseconds. Older nodes ignore it too.
+	// UpdateAge is request.ReadOptions.UpdateAge, in milliseconds.
 	UpdateAge = "Update-Age"
 	Time      = "Henge-Time"
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"
 	// Priority is the request header of RFC 9218. A node throttles requests with the value PriorityBulk, the lowest
-	// urgency, in favor of others. Nodes before release 0.4.0 ignore it.
+	// urgency, in favor of others.
 	Priority     = "Priority"
 	PriorityBulk = "u=7"
 	NDJSON       = "application/x-ndjson"
@@ -181,6 +178,6 @@ func ParseMeta(s string, meta map[string]string) error {
 	return err
 }
 
-// GoAgent is the User-Agent of the Go client's scans and batches. It distinguishes that client from its older releases,
-// which mistake a short page for the end of a listing, or do not resend the gets of a batch.
+// GoAgent is the User-Agent of the Go client's scans and batches. It tells a node that the client resends the gets of a
+// batch itself. Release 0.13.0 also ends a page of a listing early only for this agent.
 const GoAgent = "henge-go"

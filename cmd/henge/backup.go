@@ -128,7 +128,7 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 	// Only a terminal shows a progress bar, which needs the buckets' sizes.
 	sizes := make(map[string]int64)
 	if meter.terminal != nil {
-		usage, _ := cluster.Usage(ctx) // without it, as from older nodes, there is no progress bar
+		usage, _ := cluster.Usage(ctx) // without it, there is no progress bar
 		for _, b := range usage.Buckets {
 			if len(f.options.Buckets) == 0 || slices.Contains(f.options.Buckets, b.Name) {
 				sizes[b.Name] = b.Keys

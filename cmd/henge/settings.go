@@ -258,7 +258,7 @@ func settingDescriptions() []settingHelp {
 		{"max_value_bytes", "16777216", "maximum value size, in bytes; at most 67108864"},
 		{"transfer_mibps", "64", "bandwidth budget for each node's background work, in MiB/s"},
 		{"grace_ms", "86400000", "grace period before tombstones are garbage-collected, in ms; at least 60000"},
-		{"limit_fallbacks", "on", "store hints only on a key's first 2N fallbacks, so that garbage collection needs only 3N nodes; off if the cluster was created before 0.4.0"},
+		{"limit_fallbacks", "on", "store hints only on a key's first 2N fallbacks, so that garbage collection needs only 3N nodes"},
 		{"feed_keep_ms", "86400000", "change feed retention, in ms; 600000 to 2592000000"},
 		{"silent_ms", "300000", "how long a joining node may be unresponsive before a layout change drops it, and a member with an empty disk waits to be rebuilt, in ms"},
 		{"skew_ms", "60000", "maximum clock skew before a node rejects writes, in ms; at least 15000"},

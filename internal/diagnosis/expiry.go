@@ -24,9 +24,7 @@ func (vb *verdictBuilder) adviseExpiries() {
 	for _, text := range certificates {
 		vb.addTodo("", "%s. Replace the files of --tls-cert and --tls-key: nodes reload them within 10 seconds.", text)
 	}
-	if n := vb.local.Ending; n > 0 && vb.local.Expiring == nil { // older versions only count the tokens
-		vb.addReason("%d %s within a week (henge token list).", n, humanize.Plural(n, "token expires", "tokens expire"))
-	}
+
 	tokens := slices.DeleteFunc(slices.Clone(vb.local.Expiring), func(e request.Expiry) bool { return e.Kind != request.ExpiryToken })
 	slices.SortStableFunc(tokens, func(a, b request.Expiry) int { return a.At.Compare(b.At) })
 	for _, e := range tokens[:min(len(tokens), maxReportedTokens)] {

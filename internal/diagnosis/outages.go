@@ -128,7 +128,7 @@ func (vb *verdictBuilder) describeDowntime(gone []request.MemberStatus, is, are,
 }
 
 // DownSince returns a suffix such as " since 12:04" for a member that is down, with the date if that was not today. It
-// returns "" if the time is unknown, as it is in the status of older versions.
+// returns "" if the time is unknown.
 func DownSince(m request.MemberStatus, now time.Time) string {
 	since := m.Since.In(now.Location())
 	switch {

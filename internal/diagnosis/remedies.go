@@ -147,7 +147,6 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 	isExpulsionStaged := slices.ContainsFunc(vb.Layout.Staged, func(s request.LayoutStep) bool { return s.Expel })
 
 	switch {
-	case voters == 0: // older versions do not report which members are Paxos voters
 	case 2*liveVoters <= voters:
 		vb.addReason("Layout, buckets, tokens and settings cannot be changed: %d of %d voters must agree.", voters/2+1, voters)
 		vb.addTodo(humanize.ShellCommand("henge", "layout", "force", "--lost", strings.Join(refs, ",")),
@@ -341,7 +340,7 @@ func describeLowDisk(d *request.Disk) string {
 }
 
 // isFilledByOthers reports whether the node's store is less than a tenth of the used space, so that deleting keys would
-// hardly help. Nodes of release 0.11.0 and earlier do not report the size of their store.
+// hardly help.
 func isFilledByOthers(d *request.Disk) bool {
 	return d.Store > 0 && d.Store < (d.Total-d.Free)/10
 }

@@ -25,7 +25,7 @@ func (c testCluster) facts() Facts {
 	f := Facts{Now: downSince.Add(time.Hour), Layout: request.Layout{Partitions: 4}, Buckets: c.buckets}
 	for i := range c.nodes {
 		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1)
-		m := request.MemberStatus{ID: id, Name: name, RPC: name + ":7421", Health: "up"}
+		m := request.MemberStatus{ID: id, Name: name, RPC: name + ":7421", Health: "up", Votes: true}
 		if since, down := c.down[i+1]; down {
 			m.Health, m.Since = "down", since
 		}
@@ -62,7 +62,7 @@ func TestVerdict_Availability(t *testing.T) {
 			testCluster{nodes: 3, down: map[int]time.Time{2: at.Add(-24 * time.Hour), 3: at}},
 			"No key can be read or written: n2 has been down since 2026-01-01 03:04, n3 since 03:04.",
 		},
-		"older version reports no outage time": {
+		"the outage time is unknown": {
 			testCluster{nodes: 3, down: map[int]time.Time{2: {}, 3: {}}}, "No key can be read or written: n2 and n3 are down.",
 		},
 		"fallbacks cover two of five": {
@@ -103,8 +103,7 @@ func TestVerdict_Availability(t *testing.T) {
 	}
 }
 
-// incident is a testCluster in which all nodes vote, with an optional modification of the facts. n1 makes the
-// diagnosis.
+// incident is a testCluster with an optional modification of the facts. n1 makes the diagnosis.
 type incident struct {
 	testCluster
 	modify func(first *request.Status, nodes []request.NodeView, l *request.Layout)
@@ -113,9 +112,6 @@ type incident struct {
 func (n incident) verdict() request.Verdict {
 	f := n.facts()
 	first := f.Nodes[0].Status
-	for i := range first.Members {
-		first.Members[i].Votes = true
-	}
 	if n.modify != nil {
 		n.modify(first, f.Nodes, &f.Layout)
 	}
@@ -353,10 +349,6 @@ func TestVerdict_Incidents(t *testing.T) {
 				nodes[1].Status.Hints.Targets = []request.HintTarget{{Node: 3, Count: 9000, Left: 5 * time.Minute}}
 			}}, served, "Any node may be switched off. n3 is catching up on missed writes and will be done in about 5 minutes.", nil,
 		},
-		"tokens expire soon": {
-			incident{testCluster{nodes: 3}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) { first.Ending = 2 }},
-			served, "Any node may be switched off. 2 tokens expire within a week (henge token list).", nil,
-		},
 		"a clock is off": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				first.Alarms = []string{"the clock of node n2 is 5m0s ahead"}
@@ -459,7 +451,8 @@ func TestVerdict_Zones(t *testing.T) {
 		"a large zone":      {zones: "abb", want: anyNode + " If zone b fails, no key can be read or written."},
 		"a zone has failed": {
 			zones: "abab", down: map[int]time.Time{2: downSince, 4: downSince}, withoutMajority: 2,
-			want: "n2 and n4 have been down since 03:04. If one more fails, no key can be read or written. No node of zone b responds.",
+			want: "n2 and n4 have been down since 03:04. If one more fails, no key can be read or written. No node of zone b responds. " +
+				"Layout, buckets, tokens and settings cannot be changed: 3 of 4 voters must agree.",
 		},
 	} {
 		f := testCluster{nodes: len(tc.zones), down: tc.down}.facts()

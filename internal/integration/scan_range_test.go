@@ -253,18 +253,11 @@ func TestScanRange_BoundedPage(t *testing.T) {
 				t.Errorf("%T: a scan without a Page lists %d keys, want 1", b, len(got))
 			}
 		}
-		for client, h := range map[string]http.Header{
-			"net/http":                  {"User-Agent": {"Go-http-client/1.1"}, "Accept-Encoding": {"gzip"}},
-			"old client, release 0.1.0": {"User-Agent": {"Go-http-client/1.1"}},
-			"old client, release 0.3.0": {"User-Agent": {"Go-http-client/1.1"}, "Accept-Encoding": {"identity"}},
-			"old client behind a proxy": {"User-Agent": {"proxy"}, "Accept-Encoding": {"gzip"}, "Henge-Default-Timeout": {"1s"}},
-		} {
-			r, w := httptest.NewRequest(http.MethodGet, "/v1/buckets/b/keys?limit=2", nil), httptest.NewRecorder()
-			r.Header = h
-			c.nodes[0].Handler().ServeHTTP(w, r)
-			if isShort := strings.Contains(w.Body.String(), `"complete":false`); w.Code != http.StatusOK || isShort != (client == "net/http") {
-				t.Errorf("%s: %s", client, w.Body)
-			}
+
+		w := httptest.NewRecorder()
+		c.nodes[0].Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/buckets/b/keys?limit=2", nil))
+		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"complete":false`) {
+			t.Errorf("over plain HTTP, the first page is %s", w.Body)
 		}
 	})
 }

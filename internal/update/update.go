@@ -17,9 +17,9 @@ import (
 // called concurrently for different keys. ctx ends when nobody waits for the result.
 type Func func(ctx context.Context, state *State, command []byte) (result []byte)
 
-// ErrNoQueue means that a command was not applied because it cannot be queued at its key's coordinator: the cluster's
-// format level is too low, the bucket does not exist yet, or the coordinator cannot reach this node. The
-// caller can evaluate the command itself, and store the result with a conditional write.
+// ErrNoQueue means that a command was not applied because it cannot be queued at its key's coordinator: the bucket
+// does not exist yet, or the coordinator cannot reach this node. The caller can evaluate the command itself, and store
+// the result with a conditional write.
 var ErrNoQueue = errors.New("the update cannot be queued at the key's coordinator")
 
 // State is a key in a last-write-wins bucket, with everything else that a command on it may depend on.

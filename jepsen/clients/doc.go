@@ -9,5 +9,5 @@
 // A language whose interpreter is missing is skipped. These environment variables apply:
 //
 //	HENGE_CLIENTS  test the packages that .ci/clients has installed in this directory, and skip no language
-//	HENGE_BINARY   run the nodes from this binary, such as that of an earlier release
+//	HENGE_BINARY   run the nodes from this binary, such as that of the previous release
 package clients

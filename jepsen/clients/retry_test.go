@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -175,10 +174,6 @@ func testRejectedRetry(t *testing.T, d driver, proxies []*proxy) {
 
 // A proxy closes the connection but delivers the request later. By the time that the call returns, it has expired.
 func testLateAttempt(t *testing.T, d driver, proxies []*proxy) {
-	if os.Getenv("HENGE_BINARY") != "" {
-		t.Skip("skipped: releases up to 0.5.0 ignore the deadline of an attempt")
-	}
-
 	put := newCommand("put", model.LWWBucket, t.Name(), "old")
 	for _, c := range []command{put, {Op: "batch", Bucket: put.Bucket, Items: []command{put}}} {
 		var held atomic.Pointer[http.Request]

@@ -130,7 +130,7 @@ const (
 // No call of any client fails while one node of three is paused, has a throttled disk or is cut off from its peers. The
 // test logs a table of the slowest calls, but does not judge its times.
 //
-// For a mixed cluster, set HENGE_BINARY to an older release, and HENGE_UPGRADED to the names of the nodes to upgrade.
+// For a mixed cluster, set HENGE_BINARY to the previous release, and HENGE_UPGRADED to the names of the nodes to upgrade.
 func TestSingleFault_Drill(t *testing.T) {
 	must.SkipUnlessLong(t)
 	host := nemesis.Look(t.Context(), t.TempDir())

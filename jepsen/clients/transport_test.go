@@ -70,9 +70,6 @@ func testForgottenUpdate(t *testing.T, d, other driver, proxies []*proxy, lose i
 
 // A proxy or browser resends an update after its deadline, so that the client sees only that it has expired.
 func TestRetries_UnseenResend(t *testing.T) {
-	if os.Getenv("HENGE_BINARY") != "" {
-		t.Skip("skipped: releases up to 0.5.0 ignore the deadline of an attempt")
-	}
 	c, proxies := startCluster(t, cluster.Options{Nodes: 1})
 	other := startDriver(t, "go", config{URLs: []string{c.Nodes()[0].URL}})
 

@@ -10,7 +10,7 @@ import (
 type Explanation struct {
 	Bucket     string           `json:"bucket"`             // the key's bucket
 	Key        string           `json:"key"`                // the key
-	KeyHash    string           `json:"key_hash,omitempty"` // the hash that replaces the key in logs and traces; empty from version 0.3 and older
+	KeyHash    string           `json:"key_hash,omitempty"` // the hash that replaces the key in logs and traces
 	Position   string           `json:"position"`           // the key's ring position, as 16 hexadecimal digits
 	Partition  ring.Partition   `json:"partition"`          // the partition that the key belongs to
 	Segment    ring.Segment     `json:"segment"`            // the Merkle tree leaf that covers the key

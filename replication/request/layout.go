@@ -9,9 +9,9 @@ import (
 // Layout is the assignment of partitions to nodes. Clients use it to send each request directly to a replica of its
 // key.
 type Layout struct {
-	Cluster    string       `json:"cluster,omitempty"` // the cluster ID; omitted by nodes of release 0.1.0
+	Cluster    string       `json:"cluster,omitempty"` // the cluster ID
 	Document   ring.Name    `json:"document"`          // the version of the cluster state
-	Level      int          `json:"level,omitempty"`   // the format level; omitted by nodes before release 0.6.0
+	Level      int          `json:"level,omitempty"`   // the format level
 	Partitions int          `json:"partitions"`        // the number of partitions in the ring
 	Nodes      []LayoutNode `json:"nodes"`             // the cluster's members
 	Replicas   [][]int      `json:"replicas"`          // for each partition, its replicas as indexes into Nodes, with the coordinator first
@@ -78,7 +78,7 @@ type Plan struct {
 	Warnings       []string      `json:"warnings,omitempty"` // risks that do not prevent the rebalance
 	Refusals       []string      `json:"refusals,omitempty"` // the reasons why Apply would reject this rebalance
 
-	ReplicationBefore Replication `json:"replication_before,omitzero"` // the redundancy before the change; zero from releases before 0.6.0
+	ReplicationBefore Replication `json:"replication_before,omitzero"` // the redundancy before the change
 	ReplicationAfter  Replication `json:"replication_after,omitzero"`  // the redundancy after the change
 }
 

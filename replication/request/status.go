@@ -283,10 +283,10 @@ type Figures struct {
 	DiskBytes int64   `json:"disk_bytes"`                // the size of the node's store
 	DiskFree  int64   `json:"disk_free_bytes,omitempty"` // free disk space in bytes; 0 if unknown
 	// DataBytes is the logical size of the values that the node serves. Unlike DiskBytes, it is the same on equal
-	// replicas. It is nil until the node has counted a partition, and for releases up to 0.6.0.
+	// replicas. It is nil until the node has counted a partition.
 	DataBytes *int64 `json:"data_bytes,omitempty"`
 
-	Uptime      time.Duration `json:"uptime_ns,omitempty"`    // the time since the node started; 0 for releases before 0.4.0
+	Uptime      time.Duration `json:"uptime_ns,omitempty"`    // the time since the node started
 	MemoryBytes uint64        `json:"memory_bytes,omitempty"` // the resident memory of the node's process
 	Errors      int64         `json:"errors_total,omitempty"` // the reads and writes that have failed since the node started, as in Sample
 }

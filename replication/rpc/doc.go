@@ -25,7 +25,7 @@
 //	2 response    body ...
 //	3 error       code │ text ...
 //	4 chunk       64 KiB of the body of a later call or response frame with the same id
-//	5 keep-alive  µs since the call arrived; the response follows later (format level 3)
+//	5 keep-alive  µs since the call arrived; the response follows later
 //
 // A malformed frame is counted and logged, and closes only its own connection.
 package rpc

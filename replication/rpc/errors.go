@@ -20,12 +20,12 @@ var (
 	ErrBusy = errors.New("too many concurrent calls")
 	// ErrTooLarge means that the call exceeds 256 MiB and was not sent.
 	ErrTooLarge = errors.New("message too large")
-	// ErrNoMethod means that the peer, which runs an older release, does not implement the method. Its text must not
-	// change, because nodes recognize the error by it.
-	ErrNoMethod = errors.New("no such method")
 	// ErrClosed means that the endpoint is closed.
 	ErrClosed = errors.New("endpoint closed")
 )
+
+// errNoMethod is the response to a call that has no handler.
+var errNoMethod = errors.New("no such method")
 
 // Reasons for closing a connection.
 var (
@@ -56,17 +56,8 @@ type RemoteError struct {
 // Error returns the text of the handler's error.
 func (e *RemoteError) Error() string { return e.Message }
 
-// Is makes errors.Is match the peer's overload rejection to ErrBusy, and its unknown-method error to ErrNoMethod. The
-// unknown-method error is recognized by its text, because older releases send it without a code.
-func (e *RemoteError) Is(target error) bool {
-	switch target {
-	case ErrBusy:
-		return e.Code == CodeOverload
-	case ErrNoMethod:
-		return e.Code == 0 && e.Message == ErrNoMethod.Error()
-	}
-	return false
-}
+// Is makes errors.Is match the peer's overload rejection to ErrBusy.
+func (e *RemoteError) Is(target error) bool { return target == ErrBusy && e.Code == CodeOverload }
 
 // CodeOverload means that the peer did not execute the call, because too many calls are running.
 // This and all higher codes are reserved for package rpc.

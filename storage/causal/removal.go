@@ -44,7 +44,7 @@ func removalOf(s *Sibling) removal {
 
 // RecordRemoval returns o with a record of whether the key was live or had expired at the given time, in Unix
 // milliseconds. op must be a delete, or an edit that leaves no live field, and must have turned found into o. If found had
-// been removed already, its record is carried over. Removal records require format level 8.
+// been removed already, its record is carried over.
 func (o *Object) RecordRemoval(op OpID, found *Object, now int64) *Object {
 	var r removal
 	if len(found.Live(now)) > 0 {

@@ -19,8 +19,7 @@ const (
 	replayPrefix     = "\xffreplay\xff"
 )
 
-// AddReplayRecord returns o with a replay record of op, or o itself if op is not among its recent operations. Replay
-// records require format level 7.
+// AddReplayRecord returns o with a replay record of op, or o itself if op is not among its recent operations.
 func (o *Object) AddReplayRecord(op OpID) *Object {
 	version, isRecent := o.Find(op)
 	if !isRecent {

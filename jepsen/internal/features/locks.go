@@ -64,7 +64,7 @@ func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (
 
 // Put implements kv.Bucket.
 func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.WriteOptions) (receipt henge.Receipt, err error) {
-	// One lock stores every racing claim, which is the worst that a cluster below format level 3 can do.
+	// One lock stores every racing claim, because its safety must not depend on the conditions.
 	if key == l.session.keyName(0) {
 		o.IfMatch, o.IfNoneMatch = "", ""
 	}

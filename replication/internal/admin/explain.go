@@ -266,7 +266,7 @@ func (i *keyInspection) stripValues(o *causal.Object) *causal.Object {
 }
 
 // withChecksums returns a copy of o in which each value is replaced by its checksum, so that equal siblings can be
-// recognized without their values. The values stay empty for a node on release 0.1.0, which sends no checksums.
+// recognized without their values.
 func (i *keyInspection) withChecksums(o *causal.Object) *causal.Object {
 	summed := o.Strip()
 	if summed != nil {

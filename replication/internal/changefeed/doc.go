@@ -85,8 +85,7 @@
 //	└─────┴───────┴────────────┴───────────┴─────┴───────────┴───┴──────────────────────┴─────────────────┘
 //
 // Records can share a timestamp, so a position between two of them includes a recordMark. It is encoded as an additional
-// entry for the same node, before the real one and with the mark in place of delta. All earlier releases keep only a node's
-// last entry, so they resume such a cursor too, and repeat the records with that timestamp.
+// entry for the same node, before the real one and with the mark in place of delta.
 //
 // A cluster with more than maxExactMembers members issues compact cursors (v=2). They round each position down to one
 // of at most eight timestamps, and identify the members by their rank in the order of node IDs. The list of nodes is

@@ -24,9 +24,8 @@ import (
 //	         │ JSON │             │ n|JSON │ n|key │ time 8 B │ flags │ n x (actor 8, counter 8) │ …
 //	         └──────┘             └────────┴────────────────────────────────────────────────────┘
 //
-// A change with flagRenewal has a causal.Revision after its dots. One with flagVersion, which exists from format level
-// 4, continues with the 8 bytes of storage.Change.Version. One with flagExpiry, from an expiry log, ends with the 8 bytes
-// of storage.Change.Expiry.
+// A change with flagRenewal has a causal.Revision after its dots. One with flagVersion continues with the 8 bytes of
+// storage.Change.Version. One with flagExpiry, from an expiry log, ends with the 8 bytes of storage.Change.Expiry.
 type logRequest struct {
 	Bucket     string       `json:"bucket"`
 	LogNumber  uint64       `json:"number"`
@@ -34,7 +33,7 @@ type logRequest struct {
 	Copies     causal.Stamp `json:"copies"`
 	WaitMillis int64        `json:"wait_ms,omitempty"` // how long to wait for a change (long polling)
 
-	Renewals bool `json:"renewals,omitempty"` // include TTL renewals; requires cluster format level 3
+	Renewals bool `json:"renewals,omitempty"` // include TTL renewals
 }
 
 // logResponse is a page of a member's change log. Its exported fields are the JSON header.

@@ -17,7 +17,7 @@ const (
 	KindAccept  Kind = "accept"  // Paxos phase 2a; KindAccepted grants it
 	KindDecided Kind = "decided" // announces a decided cluster state; KindCurrent acknowledges it
 	KindFetch   Kind = "fetch"   // requests the receiver's cluster state if it is newer than the sender's
-	KindCreate  Kind = "create"  // a fetch that also requests the creation of PendingBuckets; from format level 3
+	KindCreate  Kind = "create"  // a fetch that also requests the creation of PendingBuckets
 
 	KindPromise  Kind = "promise"
 	KindAccepted Kind = "accepted"

@@ -152,10 +152,8 @@
 //     of folds, because rules 5 and 6 need the folded actors until all replicas have the fold. The leader learns the replicas'
 //     actors in a round, so the first trim after a restart can fail. A document with old counters needs a full trim.
 //
-// A grace period under twice causal.PinHorizon makes counter entries old after half of it, but never pins. A replica of
-// release 0.11.0 or older compares its whole digest, which never matches, so nothing is trimmed until all replicas of a key
-// have been upgraded. The same goes for release 0.12.0, if the key has a fold or falls under rule 7. Nothing is dropped by age
-// or size alone, and Report shows a key that cannot be trimmed.
+// A grace period under twice causal.PinHorizon makes counter entries old after half of it, but never pins. Nothing is
+// dropped by age or size alone, and Report shows a key that cannot be trimmed.
 //
 // # Dropped buckets
 //

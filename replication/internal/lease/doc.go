@@ -80,8 +80,8 @@
 //
 // # Wire format
 //
-// Partitions are uvarints. Nodes of releases without leases reject the request. From format level 3 on, a first entry
-// for partition 1<<20 asks for a longer lease, with its duration in nanoseconds in place of the root.
+// Partitions are uvarints. A first entry for partition 1<<20 asks for a longer lease, with its duration in nanoseconds
+// in place of the root.
 //
 //	request  ┌───────────┬──────────┬─────   response  ┌───────────────────────┐
 //	         │ partition │ root 8 B │ ...              │ one bit per partition │   1: granted

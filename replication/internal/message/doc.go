@@ -26,7 +26,7 @@
 // W, a uvarint, is the write quorum. The targets of a write are the primaries for which the receiver, a fallback,
 // stores a hint. Without targets, the receiver merges the object into the one that it stores.
 //
-// An ack has the prior revision only if the write requested it. From format level 3 on, a conditional write has a ballot
+// An ack has the prior revision only if the write requested it. A conditional write has a ballot
 // (timestamp 8B, actor 8B, operation ID 16B) before its object. Its prepare request is the ballot followed by a read,
 // and the response is that of the read followed by the highest competing timestamp, 8B.
 //
@@ -36,7 +36,7 @@
 //	                               │ n|JSON │ bytes ... │
 //	                               └────────┴───────────┘
 //
-// From format level 3 on, a common forwarded write and its successful Reply have a binary header instead. Its fields
+// A common forwarded write and its successful Reply have a binary header instead. Its fields
 // are in the order in which fieldCodec visits them: integers and flags as uvarints, strings after their length.
 //
 //	┌───┬────────────┬───────────┐

@@ -31,7 +31,7 @@ const (
 	codeQuarantined uint16 = 4
 	codeStoreFailed        = health.CodeStoreFailed // 5; the node's disk has failed
 	codeIndexing    uint16 = 6
-	codeTimeout     uint16 = 7 // older nodes treat it like codeRejected
+	codeTimeout     uint16 = 7
 )
 
 // RPCCode returns the code that package rpc sends with the error.
@@ -74,7 +74,7 @@ func IsTimeout(err error) bool {
 	return hasCode(err, codeTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// Two errors have no code of their own, and released nodes send and match only their text. These texts are therefore part
+// Two errors have no code of their own, and release 0.13.0 sends and matches only their text. These texts are therefore part
 // of the wire format. Any further error on which a node acts needs a code.
 const (
 	textStalled  = "disk is stalled"

@@ -57,8 +57,8 @@ func DecodePrepared(body []byte) (resp *ReadResponse, rival causal.Stamp, err er
 	return resp, causal.Stamp(binary.BigEndian.Uint64(body[at:])), CheckHasValues(resp.Object)
 }
 
-// MethodPrepareUnit carries several requests of MethodPrepare, like the other methods for units, and requires format
-// level 7. Each response is the result of EncodeUnitPromise, followed by the GC epochs.
+// MethodPrepareUnit carries several requests of MethodPrepare, like the other methods for units. Each response is the
+// result of EncodeUnitPromise, followed by the GC epochs.
 const MethodPrepareUnit rpc.Method = 49
 
 // EncodeUnitPromise returns the digest of a replica's object, which is zero if it has none, and the timestamp of the

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -38,8 +37,6 @@ type testNode struct {
 	*testcluster.Node
 	env *testEnv
 	rb  *Rebalancer
-
-	olderRelease atomic.Bool // the node ignores the request fields that 0.4.0 introduced
 }
 
 // SortByProximity moves testEnv.nearest to the front.
@@ -87,15 +84,7 @@ func (noPromises) ImportPromises(context.Context, ballot.Promises) error { retur
 
 func (n *testNode) start() {
 	n.rb = New(Options{Store: n.Store, Cluster: n, Acceptor: noPromises{}, Budget: n, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
-	rb := n.rb
-	n.Run(func(ctx context.Context, stateVersion uint64, body []byte) ([]byte, error) {
-		var header requestHeader
-		if rows, err := decode(body, &header); err == nil && n.olderRelease.Load() {
-			header.Leaves, header.Scale = nil, 0
-			body = must.Get(encode(header, rows))(n.env.t)
-		}
-		return rb.Handle(ctx, stateVersion, body)
-	}, rb.Worker, rb.Driver)
+	n.Run(n.rb.Handle, n.rb.Worker, n.rb.Driver)
 }
 
 func (env *testEnv) clusterState() *ring.State { return env.Nodes[0].ClusterState() }

@@ -52,56 +52,44 @@ func TestTransfer_SetShrinks(t *testing.T) {
 	}
 }
 
-// ignoreNewFields makes all nodes respond as releases before 0.4.0 do.
-func (env *testEnv) ignoreNewFields() {
-	for _, n := range env.nodes {
-		n.olderRelease.Store(true)
-	}
-}
-
 // The nearest replica sends the objects, which are ingested. The others are compared by leaves, so nobody looks up more
-// than the few keys near a difference. Without support for leaves, the result is the same.
+// than the few keys near a difference.
 func TestTransfer_ComparesByLeaves(t *testing.T) {
 	const keys = streaming.MaxPageRows + 100
-	for _, older := range []bool{false, true} {
-		runTest(t, func(t *testing.T, env *testEnv) {
-			if older {
-				env.ignoreNewFields()
-			}
-			env.nearest = env.IDs(1)[0]
+	runTest(t, func(t *testing.T, env *testEnv) {
+		env.nearest = env.IDs(1)[0]
 
-			next := 0
-			putInOnePartition := func(n int, at ...int) {
-				for ; n > 0; next++ {
-					if testKey(next).Position().Partition(8) == 0 {
-						env.putKeys(next, 1, at...)
-						n--
-					}
+		next := 0
+		putInOnePartition := func(n int, at ...int) {
+			for ; n > 0; next++ {
+				if testKey(next).Position().Partition(8) == 0 {
+					env.putKeys(next, 1, at...)
+					n--
 				}
 			}
+		}
 
-			putInOnePartition(keys, 0, 1, 2)
-			putInOnePartition(10, 0)
-			joining, former := env.nodes[3], env.nodes[2]
+		putInOnePartition(keys, 0, 1, 2)
+		putInOnePartition(10, 0)
+		joining, former := env.nodes[3], env.nodes[2]
 
-			env.enterCopyPhaseWithTrees()
-			time.Sleep(10 * time.Second)
-			putInOnePartition(10, 2)
-			env.enterDropPhase()
-			time.Sleep(10 * time.Second)
+		env.enterCopyPhaseWithTrees()
+		time.Sleep(10 * time.Second)
+		putInOnePartition(10, 2)
+		env.enterDropPhase()
+		time.Sleep(10 * time.Second)
 
-			lookups, ingested := joining.Store.Counters.Reads.Load(), joining.Store.Counters.Ingested.Load()
-			if got := joining.Count(); got != keys+20 || ingested < keys || former.Count() != 0 {
-				t.Errorf("older=%v: %d objects, %d ingested, %d left behind; want %d, nearly all, none", older, got, ingested, former.Count(), keys+20)
-			}
-			if (lookups > keys/4) != older {
-				t.Errorf("older=%v: the joining node looked up %d keys", older, lookups)
-			}
-			if near, in := env.nodes[1].rb.Stats().BytesOut, joining.rb.Stats().BytesIn; near < in*9/10 {
-				t.Errorf("older=%v: the nearest replica sent %d of %d bytes", older, near, in)
-			}
-		})
-	}
+		lookups, ingested := joining.Store.Counters.Reads.Load(), joining.Store.Counters.Ingested.Load()
+		if got := joining.Count(); got != keys+20 || ingested < keys || former.Count() != 0 {
+			t.Errorf("%d objects, %d ingested, %d left behind; want %d, nearly all, none", got, ingested, former.Count(), keys+20)
+		}
+		if lookups > keys/4 {
+			t.Errorf("the joining node looked up %d keys", lookups)
+		}
+		if near, in := env.nodes[1].rb.Stats().BytesOut, joining.rb.Stats().BytesIn; near < in*9/10 {
+			t.Errorf("the nearest replica sent %d of %d bytes", near, in)
+		}
+	})
 }
 
 func TestEstimateTransfer_CountsKeysAndBytes(t *testing.T) {

@@ -56,7 +56,7 @@ type Request struct {
 	Digests     bool
 	Keys        []storage.Key // if set, read these keys instead of a range; a page may cover only a prefix of them
 
-	// These fields only save work, so a replica may ignore them, as releases before 0.4.0 do.
+	// These fields only save work, so a replica may ignore them.
 	Leaves []uint64 // the requester's Merkle leaves; segments in which the replica has the same leaf are skipped
 	Scale  int      // a page of a range may have this multiple of MaxPageRows and MaxPageBytes
 }

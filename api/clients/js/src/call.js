@@ -322,8 +322,7 @@ export class Call {
   }
 
   /**
-   * Fetches the cluster time with an empty batch. A put without its body would not do, because releases before 0.6.0
-   * ignore the deadline, and would store it.
+   * Fetches the cluster time with an empty batch.
    * @param {string} path
    */
   async #probe(path) {

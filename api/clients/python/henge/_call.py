@@ -267,10 +267,7 @@ class Call:
         return not clock or (clock.age > RESPONSE_TIMEOUT and is_long)
 
     async def _probe(self, path: str) -> None:
-        """Fetch the cluster time with an empty batch.
-
-        A put without its body would not do, because releases before 0.6.0 ignore the deadline, and would store it.
-        """
+        """Fetch the cluster time with an empty batch."""
         batch_path = QUEUED_ROUTE.split(path)[1] + "/batch"
         exchange = await self._start_exchange()
         limit = WaitLimit(partial(self._wait_limit, monotonic()), self._closed)

@@ -62,11 +62,11 @@ func sampleStatus() *Status {
 		Node: 1, Name: "n1", Version: "v1", Cluster: "c1", Document: name, Ready: true, Replicas: 3, Parts: 256,
 		Changing: true, Buckets: []string{"default", "b"}, Alarms: []string{"clock is off by 3s"},
 		Members: []request.MemberStatus{
-			{ID: 1, Name: "n1", Zone: "z1", Weight: 100, HTTP: "127.0.0.1:7420", Health: "up", Document: name, Partitions: 256},
-			{ID: 2, Name: "n2", Zone: "z2", Weight: 250, HTTP: "127.0.0.1:7430", Health: "up", Document: name, Partitions: 256, Going: ring.Leaves},
-			{ID: 3, Name: "n3", Weight: 100, HTTP: "127.0.0.1:7440", Health: "down", Reason: "connection refused", Since: sampleTime, Partitions: 256},
-			{ID: 4, Name: "n4", Weight: 100, Health: "up", Document: name},
-			{ID: 5, Name: "n4", Weight: 100, Health: "up", Document: name},
+			{ID: 1, Name: "n1", Zone: "z1", Weight: 100, Votes: true, HTTP: "127.0.0.1:7420", Health: "up", Document: name, Partitions: 256},
+			{ID: 2, Name: "n2", Zone: "z2", Weight: 250, Votes: true, HTTP: "127.0.0.1:7430", Health: "up", Document: name, Partitions: 256, Going: ring.Leaves},
+			{ID: 3, Name: "n3", Weight: 100, Votes: true, HTTP: "127.0.0.1:7440", Health: "down", Reason: "connection refused", Since: sampleTime, Partitions: 256},
+			{ID: 4, Name: "n4", Weight: 100, Votes: true, Health: "up", Document: name},
+			{ID: 5, Name: "n4", Weight: 100, Votes: true, Health: "up", Document: name},
 		},
 		Hints: request.HintStatus{Count: 12, Oldest: 90 * time.Second, Targets: []request.HintTarget{{Node: 3, Name: "n3", Count: 12}}},
 		Governor: &request.Governor{

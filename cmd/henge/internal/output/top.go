@@ -23,7 +23,7 @@ func Top(w io.Writer, top request.Top) error {
 	lines = append(lines, topClientLines("CALLER", top.Tokens)...)
 	lines = append(lines, topClientLines("ADDRESS", top.Addresses)...)
 	if len(top.Missing) > 0 {
-		lines = append(lines, "", "WARNING: no sample from "+humanize.List(top.Missing)+"; check henge status for outages, or a format level below 5")
+		lines = append(lines, "", "WARNING: no sample from "+humanize.List(top.Missing)+"; check henge status for outages")
 	}
 	return Lines(w, lines)
 }

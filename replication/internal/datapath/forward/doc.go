@@ -120,9 +120,6 @@
 // Deadlines are in cluster time, so a step back of all clocks can revive a copy that is in transit. A node rejects the
 // requests on connections that predate such a step, but only once it has detected it.
 //
-// A cluster at a lower format level may lack keep-alives, relays, pins or stepping aside (see package formatlevel), and
-// then fails over without them.
-//
 // # Files
 //
 //	router.go        chooses between coordinating locally and forwarding

@@ -40,7 +40,7 @@ func newArrayRange(openFields []string, entries indexterm.Range) *arrayRange {
 	return &arrayRange{entries: entries}
 }
 
-// beginPage returns the first row of each key. There are others if replicas differ, or run an older release.
+// beginPage returns the first row of each key. There are others if replicas differ.
 func (a *arrayRange) beginPage(rows []message.Row, end []byte) []message.Row {
 	if a == nil {
 		return rows
