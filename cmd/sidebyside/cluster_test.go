@@ -56,11 +56,10 @@ func runTestRound(t *testing.T, sys system, flags ...string) *benchmark {
 	return b
 }
 
-// Redis is not tested, because it needs an external binary.
 func TestCluster_StartServeStop(t *testing.T) {
 	must.SkipUnlessLong(t)
 	henge := hengeBinary(t)
-	for _, name := range []string{"henge", "linearizable", "etcd", "nats-sync", "olric"} {
+	for _, name := range []string{"henge", "linearizable", "etcd", "nats-sync"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // the failover measurement mostly waits
 			sys, err := findSystem(name)

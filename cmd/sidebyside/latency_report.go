@@ -126,7 +126,7 @@ func (b *benchmark) describeLatencySetup() string {
 	return setup
 }
 
-func (b *benchmark) writeLatencyResults(skipped []string) error {
+func (b *benchmark) writeLatencyResults() error {
 	if len(b.blocks) == 0 {
 		return errors.New("nothing was measured")
 	}
@@ -146,7 +146,7 @@ func (b *benchmark) writeLatencyResults(skipped []string) error {
 	for _, r := range rows {
 		medians = append(medians, r.medianRow)
 	}
-	text := setup + "\n\n" + formatTable(latencyHeading, rows, latencyRow.cells) + formatNotes(medians, skipped)
+	text := setup + "\n\n" + formatTable(latencyHeading, rows, latencyRow.cells) + formatNotes(medians)
 	return b.writeFiles(text, files, "latency.md")
 }
 

@@ -39,12 +39,12 @@ func TestLatency_ReusesPreloadedKeys(t *testing.T) {
 	for invocation := range 2 {
 		var log strings.Builder
 		b := &benchmark{options: o, log: &log}
-		chosen, _, err := b.selectSystems(t.Context())
+		chosen, err := b.selectSystems(t.Context())
 		if err == nil {
 			err = b.measureLatency(t.Context(), chosen)
 		}
 		if err == nil {
-			err = b.writeLatencyResults(nil)
+			err = b.writeLatencyResults()
 		}
 		if err != nil || len(b.blocks) != 2 {
 			t.Fatalf("%d blocks, %v; want 2", len(b.blocks), err)

@@ -61,7 +61,6 @@ type options struct {
 	out         string        // for the results
 	henge       string
 	before      string
-	redis       string
 
 	loadGroups, beforeLoadGroups []string // the open loops of -catalogue, for this version and for the baseline
 }
@@ -88,7 +87,6 @@ func (o *options) defineFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.out, "out", "results", "directory for tables, charts and raw results")
 	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
 	flags.StringVar(&o.before, "before", "", "henge binary of another version, to measure as a baseline")
-	flags.StringVar(&o.redis, "redis-server", "redis-server", "the redis-server binary")
 }
 
 func parseFlags(args []string) (o options, err error) {
@@ -229,7 +227,7 @@ func run(ctx context.Context, args []string) (err error) {
 		return errors.Join(failed, b.writeEmbeddedResults())
 	}
 
-	chosen, skipped, err := b.selectSystems(ctx)
+	chosen, err := b.selectSystems(ctx)
 	if err != nil {
 		return err
 	}
@@ -243,15 +241,15 @@ func run(ctx context.Context, args []string) (err error) {
 	}
 	if len(b.openLoops) > 0 {
 		failed := b.measureLatency(ctx, chosen)
-		return errors.Join(failed, b.writeLatencyResults(skipped))
+		return errors.Join(failed, b.writeLatencyResults())
 	}
 	failed := b.runRounds(chosen, func(sys system, round int) error { return b.measureSystem(ctx, sys, round) })
 	// Write the partial results even after a failure.
-	return errors.Join(failed, b.writeResults(skipped))
+	return errors.Join(failed, b.writeResults())
 }
 
-// selectSystems returns the requested systems with their binaries resolved. Redis is skipped if it is not installed.
-func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped []string, err error) {
+// selectSystems returns the requested systems with their binaries resolved.
+func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, err error) {
 	for _, sys := range allSystems() {
 		if !slices.Contains(b.systems, sys.name) {
 			continue
@@ -261,23 +259,18 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 		}
 
 		sys.path, err = b.findBinary(ctx, sys.name)
-		switch {
-		case err == nil:
-			chosen = append(chosen, sys)
-		case sys.name == "redis":
-			skipped = append(skipped, fmt.Sprintf("Redis was skipped: %v (on Debian: apt-get install redis-server)", err))
-			b.logf("%s", skipped[len(skipped)-1])
-		default:
-			return nil, nil, fmt.Errorf("find the binary of %s: %w", sys.name, err)
+		if err != nil {
+			return nil, fmt.Errorf("find the binary of %s: %w", sys.name, err)
 		}
+		chosen = append(chosen, sys)
 	}
-	return chosen, skipped, nil
+	return chosen, nil
 }
 
 // findBinary returns the path of a system's binary, or "" for a system that runs as a library. Henge is built from
 // source unless -henge is set.
 func (b *benchmark) findBinary(ctx context.Context, name string) (string, error) {
-	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeHTTP: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
+	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeHTTP: b.henge, hengeBefore: b.before, hengeControl: b.before}[name]
 	switch {
 	case given != "":
 		return exec.LookPath(given)

@@ -60,7 +60,7 @@ type system struct {
 	accessPaths []accessPath
 	routesByKey bool // whether the primary client chooses a node for each key
 	// pickVictim selects the node to kill or freeze in the failover measurement: the leader, if there is one. It is nil if the
-	// system has no automatic failover.
+	// system takes no part in that measurement.
 	pickVictim func(ctx context.Context, s nodeConfig) (int, error)
 	growth     *growthHooks // nil if the system does not take part in -growth
 	// embed opens the system inside this process. The systems of -embedded have only this and a name.
@@ -84,7 +84,7 @@ type target interface {
 func allSystems() []system {
 	return []system{
 		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), hengeSystem(hengeControl, "Henge before, control"),
-		linearizableSystem(), plainHTTPSystem(), etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
+		linearizableSystem(), plainHTTPSystem(), etcdSystem(), natsSystem(false), natsSystem(true), floorSystem(),
 	}
 }
 

@@ -132,9 +132,9 @@ func guaranteeLines(all []medianRow) (lines []string) {
 	return lines
 }
 
-// footnotes lists skipped systems, failed requests and missing figures.
-func footnotes(all []medianRow, skipped []string) []string {
-	lines := slices.Clone(skipped)
+// footnotes lists failed requests and missing figures.
+func footnotes(all []medianRow) []string {
+	var lines []string
 	for _, r := range all {
 		if r.Failed > 0 {
 			lines = append(lines, fmt.Sprintf("%s, %s, %d clients: %d requests failed, most often with: %s", r.System, r.Load, r.Clients, r.Failed, r.Failure))
@@ -149,7 +149,7 @@ func footnotes(all []medianRow, skipped []string) []string {
 }
 
 // formatMarkdown returns the tables with their captions and footnotes.
-func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []string) string {
+func (b *benchmark) formatMarkdown(setup string, all []medianRow) string {
 	text := setup + "\n\n" + formatTable(heading, all, medianRow.cells)
 	if len(b.failovers) > 0 {
 		text += formatFailovers(b.failovers)
@@ -157,7 +157,7 @@ func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []stri
 	if b.goodput {
 		text += formatGoodput(b.goodputRows())
 	}
-	return text + formatNotes(all, skipped)
+	return text + formatNotes(all)
 }
 
 func formatTable[Row any](heading []string, rows []Row, cells func(Row) []string) string {
@@ -174,22 +174,22 @@ func formatTable[Row any](heading []string, rows []Row, cells func(Row) []string
 }
 
 // formatNotes lists the guarantees of the systems that were measured, and the footnotes.
-func formatNotes(all []medianRow, skipped []string) string {
+func formatNotes(all []medianRow) string {
 	var text strings.Builder
 	text.WriteString("\nWhat a successful response guarantees:\n\n")
-	for _, note := range append(guaranteeLines(all), footnotes(all, skipped)...) {
+	for _, note := range append(guaranteeLines(all), footnotes(all)...) {
 		fmt.Fprintf(&text, "- %s\n", note)
 	}
 	return text.String()
 }
 
-func (b *benchmark) writeResults(skipped []string) error {
+func (b *benchmark) writeResults() error {
 	all := medianRows(b.points, loads.Names(), b.clients)
 	if len(all) == 0 {
 		return errors.New("nothing was measured")
 	}
 	raw, err := json.MarshalIndent(map[string]any{
-		"conditions": b.describeSetup(), "medians": all, "rounds": b.points, "deaths": b.failovers, "goodput": b.goodputs, "skipped": skipped,
+		"conditions": b.describeSetup(), "medians": all, "rounds": b.points, "deaths": b.failovers, "goodput": b.goodputs,
 	}, "", "  ")
 	if err != nil {
 		return err
@@ -203,5 +203,5 @@ func (b *benchmark) writeResults(skipped []string) error {
 	if b.goodput {
 		files["goodput.svg"] = []byte(b.goodputChart().SVG())
 	}
-	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all, skipped), files, "table.md")
+	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all), files, "table.md")
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sampleMeasurements returns three rounds of Henge, one of them slow and with failures, and two of Olric.
+// sampleMeasurements returns three rounds of Henge, one of them slow and with failures, and two of NATS.
 func sampleMeasurements() []measurement {
 	of := func(path string, round int, rate, p99 float64) measurement {
 		return measurement{System: path, Load: loads[0].Name, Clients: 16, Round: round, Rate: rate, P99: p99, CPUNodes: 10 * rate, Memory: 1 << 30}
@@ -15,29 +15,28 @@ func sampleMeasurements() []measurement {
 	slow := of("Henge", 2, 10, 900)
 	slow.Failed, slow.Failure = 3, "a <timeout>"
 	return []measurement{
-		of("Olric", 1, 300, 7), of("Henge", 1, 200, 5), slow, of("Olric", 2, 500, 9), of("Henge", 3, 202, 6),
+		of("NATS KV", 1, 300, 7), of("Henge", 1, 200, 5), slow, of("NATS KV", 2, 500, 9), of("Henge", 3, 202, 6),
 	}
 }
 
 func TestTable_Medians(t *testing.T) {
 	all := medianRows(sampleMeasurements(), loads.Names(), []int{16, 64})
-	if len(all) != 2 || all[0].System != "Henge" || all[1].System != "Olric" {
-		t.Fatalf("rows %+v, want Henge's and then Olric's", all)
+	if len(all) != 2 || all[0].System != "Henge" || all[1].System != "NATS KV" {
+		t.Fatalf("rows %+v, want Henge's and then NATS's", all)
 	}
 	if h := all[0]; h.Rate != 200 || h.P99 != 6 || h.Failed != 3 || h.Rounds != 3 {
 		t.Errorf("Henge's row is %+v, want the medians 200 and 6 of three rounds, and all failures", h)
 	}
 	if o := all[1]; o.Rate != 400 || o.P99 != 8 || o.Rounds != 2 {
-		t.Errorf("Olric's row is %+v, want the means of two rounds, 400 and 8", o)
+		t.Errorf("NATS's row is %+v, want the means of two rounds, 400 and 8", o)
 	}
 }
 
 func TestTable_ListsGuarantees(t *testing.T) {
 	b := benchmark{options: options{clients: []int{16}, rounds: 3, seconds: 1}}
 	all := medianRows(sampleMeasurements(), loads.Names(), b.clients)
-	skipped := []string{"Redis was skipped"}
-	text := b.formatMarkdown(b.describeSetup(), all, skipped)
-	for _, want := range []string{"on disk on two", "never on disk", "Redis was skipped", "3 requests failed", "400", "medians"} {
+	text := b.formatMarkdown(b.describeSetup(), all)
+	for _, want := range []string{"on disk on two", "in the page cache", "3 requests failed", "400", "medians"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the table lacks %q:\n%s", want, text)
 		}
@@ -46,8 +45,8 @@ func TestTable_ListsGuarantees(t *testing.T) {
 		t.Error("the table lists a guarantee of a system that was not measured")
 	}
 	picture, err := ratesChart(all)
-	if err != nil || !bytes.Contains(picture, []byte(">Olric<")) || !bytes.Contains(picture, []byte(">400<")) {
-		t.Errorf("rates.svg lacks Olric's rate, %v:\n%s", err, picture)
+	if err != nil || !bytes.Contains(picture, []byte(">NATS KV<")) || !bytes.Contains(picture, []byte(">400<")) {
+		t.Errorf("rates.svg lacks NATS's rate, %v:\n%s", err, picture)
 	}
 }
 
