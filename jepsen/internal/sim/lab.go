@@ -108,6 +108,9 @@ type Lab struct {
 	apps          sync.WaitGroup    // the goroutines of StartApp
 	errMu         sync.Mutex        // guards asyncErrs
 	asyncErrs     []error
+
+	changesMu   sync.Mutex
+	changesDone []chan struct{} // one for each requested layout change, closed when it has ended
 }
 
 // bootstrapTimeout limits the virtual time that a cluster may take to form.

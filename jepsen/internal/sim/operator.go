@@ -32,6 +32,20 @@ const (
 	autoAmendDelay = 6 * time.Minute
 )
 
+// startChange runs a layout change in the background. It registers the change first, so that AwaitStableLayout waits for
+// it even if its goroutine has not run yet.
+func (l *Lab) startChange(change func()) {
+	done := make(chan struct{})
+	l.changesMu.Lock()
+	l.changesDone = append(l.changesDone, done)
+	l.changesMu.Unlock()
+
+	l.background.Go(func() {
+		defer close(done)
+		change()
+	})
+}
+
 // runLayoutChange performs the layout change s, unless an earlier change has made it impossible. It returns when the
 // change is complete and permanently failed members have been removed, or when the lab closes.
 func (l *Lab) runLayoutChange(s Step) {
@@ -323,12 +337,18 @@ func (l *Lab) isLayoutStable() bool {
 func (l *Lab) AwaitStableLayout(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, layoutChangeTimeout)
 	defer cancel()
-	select {
-	case l.changeSem <- struct{}{}:
-		<-l.changeSem
-	case <-ctx.Done():
-		return fmt.Errorf("layout change did not complete: %w: %s", ctx.Err(), l.describeLayouts())
+
+	l.changesMu.Lock()
+	requested := l.changesDone
+	l.changesMu.Unlock()
+	for _, done := range requested {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return fmt.Errorf("layout change did not complete: %w: %s", ctx.Err(), l.describeLayouts())
+		}
 	}
+
 	for !l.isLayoutStable() {
 		if !sleep(ctx, operatorInterval) {
 			return fmt.Errorf("members did not converge on a stable layout: %w: %s", ctx.Err(), l.describeLayouts())

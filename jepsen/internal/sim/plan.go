@@ -317,9 +317,9 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultReturn:
 		return node.reviveExpelled(ctx)
 	case ChangeAdd, ChangeGo, ChangeSwap:
-		l.background.Go(func() { l.runLayoutChange(s) })
+		l.startChange(func() { l.runLayoutChange(s) })
 	case ChangeMembers:
-		l.background.Go(func() { l.changeMembers(s) })
+		l.startChange(func() { l.changeMembers(s) })
 	case EndHeal:
 		l.setLinksDegraded(false)
 		l.Net.Heal()
