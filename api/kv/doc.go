@@ -13,7 +13,7 @@
 //	order, err := orders.Read(ctx, "alice") // henge.IsAbsent(err) if there is none
 //
 //	_, err = orders.Create(ctx, "bob", Order{})                        // henge.ErrPrecondition if the key exists
-//	_, err = orders.PutWith(ctx, "bob", Order{}, henge.WriteOptions{}) // overwrites; kv.Put does so with bytes
+//	_, err = orders.Put(ctx, "bob", Order{}) // overwrites; kv.Put does so with bytes
 //
 // A linearizable bucket rejects calls on the minority side of a network partition, so keep data that must stay writable
 // there, such as carts and sessions, in an ordinary or merge bucket, which accepts writes on every side that has two

@@ -67,7 +67,7 @@ func ExampleJSON_Watch() {
 		}
 
 		fmt.Println("no theme is set")
-		if _, err := config.PutWith(ctx, "theme", "dark", henge.WriteOptions{}); err != nil {
+		if _, err := config.Put(ctx, "theme", "dark"); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -68,7 +68,7 @@ func ExampleJSON_PutWith() {
 		log.Fatal(err)
 	}
 	names := kv.JSON[string]{Bucket: node.Bucket("names")}
-	if _, err := names.PutWith(ctx, "user-7", "Ada", henge.WriteOptions{}); err != nil {
+	if _, err := names.Put(ctx, "user-7", "Ada"); err != nil {
 		log.Fatal(err)
 	}
 	name, read, err := names.Get(ctx, "user-7")

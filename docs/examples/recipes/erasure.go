@@ -68,6 +68,6 @@ func (e Eraser) Erase(ctx context.Context, customer string) error {
 		}
 	}
 
-	_, err := e.Erasures.PutWith(ctx, customer, Erased, client.WriteOptions{})
+	_, err := e.Erasures.Put(ctx, customer, Erased)
 	return err
 }

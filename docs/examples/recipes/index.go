@@ -23,10 +23,10 @@ type Directory struct {
 // Save writes the index entry first. A failure between the two writes then leaves an entry that Find skips, instead of
 // a user that it misses.
 func (d Directory) Save(ctx context.Context, u User) error {
-	if _, err := d.ByEmail.PutWith(ctx, emailPrefix(u.Email)+u.ID, u.ID, client.WriteOptions{}); err != nil {
+	if _, err := d.ByEmail.Put(ctx, emailPrefix(u.Email)+u.ID, u.ID); err != nil {
 		return err
 	}
-	_, err := d.Users.PutWith(ctx, u.ID, u, client.WriteOptions{})
+	_, err := d.Users.Put(ctx, u.ID, u)
 	return err
 }
 

@@ -39,7 +39,7 @@ var wrongPrograms = map[string]twoKeyProgram{
 		serve: func(ctx context.Context, prices, index kv.JSON[string], request int) error {
 			product := strconv.Itoa(request / 3)
 			price := strconv.Itoa(request % 2)
-			if _, err := index.PutWith(ctx, price+"/"+product, product, henge.WriteOptions{}); err != nil {
+			if _, err := index.Put(ctx, price+"/"+product, product); err != nil {
 				return err
 			}
 
@@ -77,7 +77,7 @@ var wrongPrograms = map[string]twoKeyProgram{
 			if _, err := orders.Delete(ctx, customer); err != nil {
 				return err
 			}
-			_, err := customers.PutWith(ctx, customer, "erased", henge.WriteOptions{})
+			_, err := customers.Put(ctx, customer, "erased")
 			return err
 		},
 		isBroken: func(customer string, customers, orders map[string]string) bool {
