@@ -13,7 +13,7 @@ import (
 // other kind of run are empty.
 type Run struct {
 	Name     string            `json:"name"`             // display name, such as "TestSimulation_Swarm, seed 26"
-	Test     string            `json:"test,omitempty"`   // the test in package lab, for a simulated run
+	Test     string            `json:"test,omitempty"`   // the test function, for a simulated run
 	Seed     uint64            `json:"seed,omitempty"`   // the seed, for a simulated run
 	Replay   string            `json:"replay,omitempty"` // the command that reproduces the run
 	Nodes    []string          `json:"nodes,omitempty"`  // the names of all nodes

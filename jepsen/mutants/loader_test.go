@@ -65,7 +65,7 @@ func parseRows(file, text string) (rows []Mutant, err error) {
 		}
 		f := rowPattern.FindStringSubmatch(block + "\n")
 		if f == nil {
-			return nil, fmt.Errorf("%s: %w: want the fields in the order shown by \"go doc ./jepsen/mutants\", followed by a blank line", at, ErrFormat)
+			return nil, fmt.Errorf("%s: %w: want the fields in the order shown in doc_test.go, followed by a blank line", at, ErrFormat)
 		}
 		rows = append(rows, Mutant{
 			At: at, Name: f[1], Breaks: f[2], Rule: f[3], File: f[4], Old: stripDiffMarkers(f[5]), New: stripDiffMarkers(f[6]),

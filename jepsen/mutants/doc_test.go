@@ -1,5 +1,4 @@
-// Package mutants (not needed by applications) implements mutation testing: it introduces deliberate bugs into
-// Henge and checks that tests catch them.
+// Package mutants implements mutation testing: it introduces deliberate bugs into Henge and checks that tests catch them.
 //
 // Every law and rule that docs/protocol.md states or links to has at least one mutant, which is a small source change
 // that violates it. Each mutant names its catcher, the test that must fail.
