@@ -22,7 +22,7 @@ func TestDifferential_Scripts(t *testing.T) {
 	node := n.login(n.root)
 	seed, _ := seeds.Single()
 	count := must.Get(strconv.Atoi(cmp.Or(os.Getenv("HENGE_REDIS_COMMANDS"), "2000")))(t)
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1))}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), keys: keyNames}
 
 	sources := strings.Split(string(must.Get(os.ReadFile("testdata/scripts.lua"))(t)), "\n")
 	for range count {

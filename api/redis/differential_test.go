@@ -25,12 +25,19 @@ import (
 // avoids only the differences that docs/redis.md lists. HENGE_SEED sets the seed, and HENGE_REDIS_COMMANDS the length.
 func TestDifferential_MatchesRedis(t *testing.T) {
 	must.SkipUnlessLong(t)
+	t.Run("many keys", func(t *testing.T) { compareWithRedis(t, &generator{keys: keyNames}) })
+	t.Run("transactions", func(t *testing.T) {
+		compareWithRedis(t, &generator{keys: keyNames[:2], favoursMulti: true})
+	})
+}
+
+func compareWithRedis(t *testing.T, g *generator) {
 	reference := startRedis(t)
 	n := openWithLongTimeout(t)
 	node := n.login(n.root)
 	seed, _ := seeds.Single()
 	count := must.Get(strconv.Atoi(cmp.Or(os.Getenv("HENGE_REDIS_COMMANDS"), "5000")))(t)
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
+	g.Rand = rand.New(rand.NewPCG(seed, 0))
 	var history, queued []string
 	for i := range count {
 		args, wire := g.command(queued != nil)
@@ -195,6 +202,8 @@ var keyNames = []string{"a", "b", "c", "ab", "aab", "a/b", "a-b", "a b", "é", "
 
 type generator struct {
 	*rand.Rand
+	keys         []string
+	favoursMulti bool  // most commands are in short transactions
 	expiries     int64 // relative expiries generated so far
 	dbsizeIsNext bool
 }
@@ -220,6 +229,12 @@ func (g *generator) command(inMulti bool) (args []string, wire string) {
 	words := strings.Fields(g.pick(templates...))
 	for !canCompare(words[0], inMulti) {
 		words = strings.Fields(g.pick(templates...))
+	}
+	switch {
+	case g.favoursMulti && !inMulti && g.IntN(2) == 0:
+		words = []string{"MULTI"}
+	case g.favoursMulti && inMulti && g.IntN(4) == 0:
+		words = []string{"EXEC"}
 	}
 	if g.dbsizeIsNext {
 		words, g.dbsizeIsNext = []string{"DBSIZE"}, false
@@ -294,7 +309,7 @@ func (g *generator) expand(word string) []string {
 func (g *generator) argument(word string) string {
 	switch word {
 	case "key":
-		return g.pick(keyNames...)
+		return g.pick(g.keys...)
 	case "value":
 		return g.pick("", "0", "1", "1", "-7", "42", "007", "+1", " 1", "1.5", "text", "a\r\nb\xff", `\'`, "9223372036854775807", "-9223372036854775808")
 	case "field":

@@ -64,14 +64,18 @@ func (op *operation) call(args [][]byte) any {
 
 	var replies []any
 	for _, part := range parts {
-		nested := operation{State: op.State, ctx: op.ctx, server: op.server, command: command, name: name, args: part}
-		reply := nested.evaluate()
+		reply := op.nested(name, command, part).evaluate()
 		if _, failed := reply.(error); failed || command.argsPerKey == 0 {
 			return reply
 		}
 		replies = append(replies, reply)
 	}
 	return combineReplies(name, replies)
+}
+
+// nested returns the evaluation of another command on the same state.
+func (op *operation) nested(name string, command *command, args [][]byte) *operation {
+	return &operation{State: op.State, ctx: op.ctx, server: op.server, command: command, name: name, args: args}
 }
 
 // combineReplies returns the reply to a multi-key command, given the reply for each key.

@@ -21,12 +21,30 @@ func errScriptsDisabled(name string) error {
 
 // runScript implements EVAL, EVALSHA and their read-only forms on the node that receives them.
 func (inv *invocation) runScript() any {
-	if inv.DisableScripts {
-		return errScriptsDisabled(inv.name)
-	}
-	key, err := inv.scriptKey()
+	args, err := inv.resolveScript()
 	if err != nil {
 		return err
+	}
+
+	// Restore the arguments afterwards, because a read-only command may run again.
+	original := inv.args
+	defer func() { inv.args = original }()
+	inv.args = args
+
+	if inv.command.mode == modeRead {
+		return inv.reserveScriptReply(inv.readKey())
+	}
+	return inv.reserveScriptReply(inv.readModifyWrite())
+}
+
+// resolveScript returns the arguments with which cmdEval evaluates the command.
+func (inv *invocation) resolveScript() ([][]byte, error) {
+	if inv.DisableScripts {
+		return nil, errScriptsDisabled(inv.name)
+	}
+	key, err := scriptKey(inv.name, inv.args)
+	if err != nil {
+		return nil, err
 	}
 
 	var program *script.Program
@@ -36,36 +54,30 @@ func (inv *invocation) runScript() any {
 		program, err = inv.compileScript(inv.Context, inv.bucket, inv.args[0])
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-
-	// Restore the arguments afterwards, because a read-only command may run again.
-	original := inv.args
-	defer func() { inv.args = original }()
-	inv.args = slices.Concat([][]byte{key, []byte(program.Source)}, original[1:])
-
-	if inv.command.mode == modeRead {
-		return inv.reserveScriptReply(inv.readKey())
-	}
-	return inv.reserveScriptReply(inv.readModifyWrite())
+	return slices.Concat([][]byte{key, []byte(program.Source)}, inv.args[1:]), nil
 }
 
-// scriptKey returns the key that the script declares. If there is none, it returns the empty key, which cannot exist.
-func (inv *invocation) scriptKey() ([]byte, error) {
-	count, err := parseInteger(inv.args[1])
+// scriptKeyIndex is the position of the key in the arguments of EVAL.
+const scriptKeyIndex = 2
+
+// scriptKey returns the key that a script declares. If there is none, it returns the empty key, which cannot exist.
+func scriptKey(name string, args [][]byte) ([]byte, error) {
+	count, err := parseInteger(args[1])
 	switch {
 	case err != nil:
 		return nil, err
 	case count < 0:
 		return nil, errorf("Number of keys can't be negative")
-	case count > int64(len(inv.args)-2):
+	case count > int64(len(args)-scriptKeyIndex):
 		return nil, errorf("Number of keys can't be greater than number of args")
 	case count > 1:
-		return nil, errorf("unsupported command '%s': the script has %d keys, but a script may use only one key; see %s", strings.ToLower(inv.name), count, docsURL)
+		return nil, errorf("unsupported command '%s': the script has %d keys, but a script may use only one key; see %s", strings.ToLower(name), count, docsURL)
 	case count == 0:
 		return []byte{}, nil
 	}
-	return inv.args[2], nil
+	return args[scriptKeyIndex], nil
 }
 
 // reserveScriptReply charges a reply to the memory budget for responses, since a script can return more than it reads.
@@ -86,11 +98,13 @@ func (inv *invocation) reserveScriptReply(reply any) any {
 	return reply
 }
 
-// replySize estimates the memory of a script's reply.
+// replySize estimates the memory of a reply.
 func replySize(reply any) int64 {
 	size := int64(resp.ArgumentSize)
 	switch reply := reply.(type) {
 	case []byte:
+		size += int64(len(reply))
+	case string:
 		size += int64(len(reply))
 	case status:
 		size += int64(len(reply))
@@ -100,11 +114,17 @@ func replySize(reply any) int64 {
 		for _, element := range reply {
 			size += replySize(element)
 		}
+	case fields:
+		return replySize([]any(reply))
+	case [][]byte:
+		for _, element := range reply {
+			size += resp.ArgumentSize + int64(len(element))
+		}
 	}
 	return size
 }
 
-// cmdEval evaluates a script. The arguments are those that runScript has prepared: the key, the source, the number of
+// cmdEval evaluates a script. The arguments are those that resolveScript has prepared: the key, the source, the number of
 // keys, the keys, and ARGV. Unlike in Redis, a script that fails changes nothing.
 func (op *operation) cmdEval() any {
 	if op.server.DisableScripts {

@@ -49,7 +49,7 @@ func (inv *invocation) putChunk(parts []*invocation, seen map[string]bool) bool 
 	values := make([]*request.Sibling, len(parts))
 	size := 0
 	for i, p := range parts {
-		op := p.newOperation([]request.Sibling{{ID: "placeholder"}})
+		op := p.newOperation(placeholder())
 		if op.evaluate() != ok || seen[op.Key] || len(op.Value.Data) > request.MaxUnitValue {
 			return false
 		}
