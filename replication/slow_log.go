@@ -20,6 +20,8 @@ const slowLogInterval = time.Minute
 
 // slowLog logs the first slow request at once, and from then on one summary per slowLogInterval until there are no more.
 // Slow requests come in bursts, and a line for each would drown the log of a program that embeds the node.
+//
+// Only the summary of a whole interval is a warning. One slow fsync is normal, and must not make a short program print.
 type slowLog struct {
 	clock     clock.Clock
 	lifecycle *background.Lifecycle
@@ -38,7 +40,7 @@ func (l *slowLog) record(elapsed time.Duration, describe func() []any) {
 	defer l.mu.Unlock()
 	if !l.summarizing {
 		l.summarizing = true
-		l.log.Warn("slow request", describe()...)
+		l.log.Info("slow request", describe()...)
 		l.lifecycle.Go(l.summarize)
 		return
 	}
@@ -64,8 +66,12 @@ func (l *slowLog) summarize() {
 		l.summarizing = more
 		l.mu.Unlock()
 
+		level := slog.LevelWarn
+		if err != nil {
+			level = slog.LevelInfo
+		}
 		if count > 0 {
-			l.log.Warn("slow requests in the last minute; showing the slowest", append([]any{slog.Int("count", count)}, attrs...)...)
+			l.log.Log(l.lifecycle.Context(), level, "slow requests in the last minute; showing the slowest", append([]any{slog.Int("count", count)}, attrs...)...)
 		}
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// A burst takes one line for its first request and one for the rest, which a shutdown does not lose.
+// A burst takes one line for its first request and one for the rest, which a shutdown does not lose. Only the summary of a
+// whole interval is a warning.
 func TestSlowLog_SummarizesBursts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
@@ -32,8 +33,8 @@ func TestSlowLog_SummarizesBursts(t *testing.T) {
 		must.Do(t, lifecycle.Close())
 		lifecycle.Wait()
 
-		got := strings.Join(regexp.MustCompile(`(count=\d+ )?took=\w+`).FindAllString(out.String(), -1), ", ")
-		if want := "took=1ns, count=3 took=9ns, took=4ns, count=1 took=5ns"; got != want {
+		got := strings.Join(regexp.MustCompile(`WARN|(count=\d+ )?took=\w+`).FindAllString(out.String(), -1), ", ")
+		if want := "took=1ns, WARN, count=3 took=9ns, took=4ns, count=1 took=5ns"; got != want {
 			t.Errorf("logged %q, want %q", got, want)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -36,7 +37,7 @@ type hengeStore struct {
 }
 
 func embedHenge(ctx context.Context, dir string) (embeddedStore, error) {
-	node, err := henge.Open(ctx, dir, henge.Options{})
+	node, err := henge.Open(ctx, dir, henge.Options{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package aging
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"runtime"
@@ -116,7 +117,7 @@ func (c *cluster) start(p *pod) {
 	p.node = must.Get(henge.Open(ctx, p.dir, henge.Options{
 		Name: p.name, RPC: p.name + ":7421", Gossip: p.name + ":7422", Redis: p.name + ":7424",
 		Join: []string{"pods:7422"}, Init: c.created == 1, AutoManage: true, LeaveOnShutdown: c.controller == deployment,
-		Partitions: partitions, CacheBytes: c.cacheBytes, MemTableBytes: c.memTableBytes,
+		Partitions: partitions, CacheBytes: c.cacheBytes, MemTableBytes: c.memTableBytes, Logger: slog.New(slog.DiscardHandler),
 		Seams: henge.Seams{
 			FS: p.fs, Network: p.host, Clock: &c.clock, Seed: c.starts,
 			Membership: func(self ring.Peer) (replication.Membership, error) { return c.roster.Join(self), nil },

@@ -34,13 +34,13 @@ func main() {
 
 func parseFlags(args []string) (dir string, options henge.Options) {
 	options.AutoManage = true
-	options.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 
 	flags := flag.NewFlagSet("wishlist", flag.ExitOnError)
 	flags.StringVar(&dir, "data", "", "data directory")
 	flags.StringVar(&options.Name, "name", "", "name of this node")
 	flags.StringVar(&options.RPC, "rpc", "", "address for requests from other nodes")
 	flags.StringVar(&options.Gossip, "gossip", "", "address for gossip")
+	flags.StringVar(&options.SecretFile, "secret-file", "", "file with the cluster secret, for addresses beyond loopback")
 	flags.Func("join", "gossip address of another node; may be repeated", func(addr string) error {
 		options.Join = append(options.Join, addr)
 		return nil

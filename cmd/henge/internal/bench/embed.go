@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -60,6 +61,7 @@ func (e *Embedded) start(ctx context.Context, o EmbedOptions) error {
 	var err error
 	e.node, err = henge.Open(ctx, filepath.Join(o.Dir, "n1"), henge.Options{
 		Name: "n1", RPC: anyPort, Gossip: anyPort, Init: true, Expect: others + 1, LocalGossip: true,
+		Logger: slog.New(slog.DiscardHandler), // a benchmark overloads the node on purpose
 	})
 	if err != nil {
 		return err
