@@ -220,6 +220,22 @@ func TestHandshake_UpgradesToTLS(t *testing.T) {
 	})
 }
 
+// The open connection of a node without the secret serves no further call once plaintext is disallowed.
+func TestHandshake_PlaintextEndsWithSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		var plain atomic.Bool
+		plain.Store(true)
+		a, b := newNode(t, n, "a", 1, nil), newNode(t, n, "b", 2, withSecret(t, 2, secret.New(), &plain))
+		mustEcho(t, a, b)
+
+		plain.Store(false)
+		if _, err := a.Call(t.Context(), b.target(), Call{Method: methodEcho}); !errors.Is(err, ErrBroken) {
+			t.Errorf("got %v, want a broken connection", err)
+		}
+	})
+}
+
 // A dialer that announces a secret but does not upgrade to TLS is not served.
 func TestHandshake_EnforcesTLSUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
