@@ -144,7 +144,7 @@ func ExampleNode_Handler() {
 		log.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	node, err := henge.Open(ctx, dir, henge.Options{RequireSecret: true})
+	node, err := henge.Open(ctx, dir, henge.Options{})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -47,8 +47,8 @@ func NewMemory(size int) *Memory {
 // Open opens the named node. Reopening a closed node preserves its data.
 //
 // Open overrides the node's name, its RPC and gossip addresses and its bootstrap options. If o.HTTP is set, the node
-// listens on that address on the real network. As in any cluster, nodes beyond the initial size wait to be added by a
-// layout change.
+// listens on that address on the real network, under the rules of Options.Insecure. As in any cluster, nodes beyond the
+// initial size wait to be added by a layout change.
 func (m *Memory) Open(ctx context.Context, name string, o Options) (*Node, error) {
 	machine, first := m.machineFor(name)
 

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/ring/secret"
 )
 
@@ -22,20 +23,27 @@ const (
 	closeNotifyTimeout = 100 * time.Millisecond
 )
 
-// Secure enables TLS. The same port also accepts plaintext clients whenever the given callback returns true. Call
-// Secure before Serve.
-func (f *PortServer) Secure(config *tls.Config, plain func() bool) {
+// PlaintextPolicy decides whether a TLS port also serves clients without TLS. Its results may change at any time.
+type PlaintextPolicy interface {
+	// AcceptsPlaintextClients is called after every read from such a client.
+	AcceptsPlaintextClients() bool
+	// PlaintextHint returns a remedy to add to the rejection, or "".
+	PlaintextHint() string
+}
+
+// Secure enables TLS. Call it before Serve.
+func (f *PortServer) Secure(config *tls.Config, plaintext PlaintextPolicy) {
 	config = config.Clone()
 	config.NextProtos = []string{"http/1.1"}
 	config.DynamicRecordSizingDisabled = true // use full-size records, so that a response needs fewer writes
-	f.tlsSettings = &tlsSettings{config, plain, f.tlsRequiredReply}
+	f.tlsSettings = &tlsSettings{config, plaintext, f.tlsRequiredReply}
 }
 
 // tlsSettings is the TLS configuration of a port.
 type tlsSettings struct {
 	config           *tls.Config
-	allowPlaintext   func() bool // reports whether plaintext clients are currently accepted
-	tlsRequiredReply string      // the error sent to a plaintext client when TLS is required
+	plaintext        PlaintextPolicy
+	tlsRequiredReply func(hint string) string // returns the error sent to a plaintext client when TLS is required
 }
 
 func (c *tlsSettings) wrapConn(conn net.Conn) net.Conn {
@@ -66,7 +74,13 @@ func (c *autoTLSConn) Read(p []byte) (int, error) {
 	if t := c.tlsConn.Load(); t != nil {
 		return t.Read(p)
 	}
-	return c.peeked.Read(p)
+
+	// A connection must not outlast the setting under which it was accepted. The client learns why when it reconnects.
+	n, err := c.peeked.Read(p)
+	if n > 0 && !c.settings.plaintext.AcceptsPlaintextClients() {
+		return 0, errors.Join(errPlaintextClient, c.Conn.Close())
+	}
+	return n, err
 }
 
 // negotiate waits for the first byte, then performs the TLS handshake, or accepts or rejects a plaintext client.
@@ -76,7 +90,7 @@ func (c *autoTLSConn) negotiate() error {
 		return err
 	}
 	if !isTLS {
-		if c.settings.allowPlaintext() {
+		if c.settings.plaintext.AcceptsPlaintextClients() {
 			return nil
 		}
 		return c.rejectPlaintext()
@@ -93,24 +107,27 @@ func (c *autoTLSConn) negotiate() error {
 	return nil
 }
 
-// Errors that end a connection before its first request.
+// Errors that end a connection.
 var (
 	errHandshake       = errors.New("TLS handshake failed")
 	errPlaintextClient = errors.New("client does not use TLS")
 )
 
-// httpsRequiredResponse is the raw response to a plaintext HTTP client on a TLS port, and httpsRequiredText is its
-// body.
-const (
-	httpsRequiredText     = "This port speaks HTTPS only: use a URL that begins with https://\n"
-	httpsRequiredResponse = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: 65\r\n\r\n" + httpsRequiredText
-)
+const httpsRequiredText = "This port speaks HTTPS only: use a URL that begins with https://"
+
+// httpsRequiredResponse returns the raw response to a plaintext HTTP client on a TLS port.
+func httpsRequiredResponse(hint string) string {
+	const format = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s"
+	body := access.WithHint(httpsRequiredText, hint) + "\n"
+	return fmt.Sprintf(format, len(body), body)
+}
 
 // rejectPlaintext sends an error that asks the client to use TLS, and waits briefly for the client to close the
 // connection.
 func (c *autoTLSConn) rejectPlaintext() error {
+	reply := c.settings.tlsRequiredReply(c.settings.plaintext.PlaintextHint())
 	deadline := time.Now().Add(plaintextRejectTimeout)
-	if err := errors.Join(c.SetDeadline(deadline), writeAll(c.Conn, c.settings.tlsRequiredReply), c.CloseWrite()); err != nil {
+	if err := errors.Join(c.SetDeadline(deadline), writeAll(c.Conn, reply), c.CloseWrite()); err != nil {
 		return fmt.Errorf("%w: %w", errPlaintextClient, err)
 	}
 	_, _ = io.Copy(io.Discard, &c.peeked) // closing with unread input would send a reset, which could discard the reply

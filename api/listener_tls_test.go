@@ -17,13 +17,19 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
+// plaintextSwitch is a PlaintextPolicy that accepts plaintext while it is true.
+type plaintextSwitch struct{ *atomic.Bool }
+
+func (s plaintextSwitch) AcceptsPlaintextClients() bool { return s.Load() }
+func (plaintextSwitch) PlaintextHint() string           { return "a hint" }
+
 // serveTLS serves h over TLS, and also in plaintext while plain is true.
 func serveTLS(t *testing.T, h http.HandlerFunc, plain *atomic.Bool) (addr string, roots *tls.Config) {
 	t.Helper()
 	known := httptest.NewTLSServer(http.NotFoundHandler()) // used only for its certificate
 	known.Close()
 	f := NewServer(h, slog.New(slog.DiscardHandler))
-	f.Secure(&tls.Config{MinVersion: tls.VersionTLS12, Certificates: known.TLS.Certificates}, plain.Load)
+	f.Secure(&tls.Config{MinVersion: tls.VersionTLS12, Certificates: known.TLS.Certificates}, plaintextSwitch{plain})
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	t.Cleanup(serveOn(t, f, l))
 	transport, ok := known.Client().Transport.(*http.Transport)
@@ -75,7 +81,7 @@ func TestTLS_RejectsPlaintextWithMessage(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(response.Body)
-		if err != nil || response.StatusCode != http.StatusBadRequest || string(body) != httpsRequiredText {
+		if err != nil || response.StatusCode != http.StatusBadRequest || string(body) != httpsRequiredText+"; a hint\n" {
 			t.Errorf("%s: %s %q, %v", path, response.Status, body, err)
 		}
 		_ = response.Body.Close()

@@ -28,9 +28,9 @@ type ProtocolConn struct {
 }
 
 // NewProtocolServer returns a server for a protocol other than HTTP, with half the connection limit of NewServer. serve
-// is called once per connection, and the connection is closed when it returns. tlsRequiredReply is sent to plaintext
-// clients if the port requires TLS.
-func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), tlsRequiredReply string, log *slog.Logger) *PortServer {
+// is called once per connection, and the connection is closed when it returns. tlsRequiredReply returns what is sent
+// to plaintext clients if the port requires TLS.
+func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), tlsRequiredReply func(hint string) string, log *slog.Logger) *PortServer {
 	f := NewServer(http.NotFoundHandler(), log)
 	f.slots = make(chan struct{}, max(1, cap(f.slots)/2))
 	h := &protocolHandler{server: s, protocol: protocol, serve: serve, setConnState: f.trackConnState, conns: make(map[*ProtocolConn]struct{}), workers: workerpool.Pool{MaxIdle: 128}}

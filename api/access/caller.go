@@ -45,6 +45,7 @@ type Denial struct {
 	Right    Right
 	Bucket   string // empty for a cluster-wide right
 	Token    string // the token's name, or "" if the token is missing or invalid
+	Hint     string // a remedy for the operator, or ""
 	reason   string
 	hasToken bool // the request has a token, valid or not
 }
@@ -76,9 +77,17 @@ func (d *Denial) Error() string {
 		Unknown: "the token is unknown to this node", Expired: "the token has expired",
 	}[d.Why]
 	if d.Why == Forbidden {
-		return fmt.Sprintf("%v: the token %q lacks %s", request.ErrForbidden, d.Token, required)
+		return WithHint(fmt.Sprintf("%v: the token %q lacks %s", request.ErrForbidden, d.Token, required), d.Hint)
 	}
-	return fmt.Sprintf("%v: %s is required, but %s", request.ErrUnauthenticated, required, cmp.Or(d.reason, reason))
+	return WithHint(fmt.Sprintf("%v: %s is required, but %s", request.ErrUnauthenticated, required, cmp.Or(d.reason, reason)), d.Hint)
+}
+
+// WithHint appends a hint, which may be empty, to the message that rejects a client.
+func WithHint(message, hint string) string {
+	if hint == "" {
+		return message
+	}
+	return message + "; " + hint
 }
 
 // Unwrap returns request.ErrForbidden or request.ErrUnauthenticated.
@@ -107,6 +116,9 @@ func (c *Caller) Need(r Right, bucket string) error {
 	if c.why == "" {
 		d.Why = Forbidden
 		d.Token = c.token.Name
+	}
+	if c.authorizer.Hint != nil {
+		d.Hint = c.authorizer.Hint()
 	}
 
 	// Only the rights that apply to a bucket name it in the denial.

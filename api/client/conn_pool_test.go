@@ -29,6 +29,12 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
+// tlsOnly is an api.PlaintextPolicy that rejects all plaintext.
+type tlsOnly struct{}
+
+func (tlsOnly) AcceptsPlaintextClients() bool { return false }
+func (tlsOnly) PlaintextHint() string         { return "" }
+
 // serveFront serves h through the node's real HTTP front end, and returns client options for it.
 func serveFront(t *testing.T, secure bool, h http.Handler) Options {
 	t.Helper()
@@ -37,7 +43,7 @@ func serveFront(t *testing.T, secure bool, h http.Handler) Options {
 	if secure {
 		certified := httptest.NewTLSServer(nil) // only for its certificate
 		t.Cleanup(certified.Close)
-		server.Secure(certified.TLS, func() bool { return false })
+		server.Secure(certified.TLS, tlsOnly{})
 		o.URLs[0], o.Roots = "https://"+l.Addr().String(), x509.NewCertPool()
 		o.Roots.AddCert(certified.Certificate())
 	}

@@ -46,10 +46,10 @@ func toReplyError(err error) replyError {
 		return replyErr
 	case denied && denial.Why == access.Forbidden:
 		code = "NOPERM"
-		message = fmt.Sprintf("the token lacks the right %s on the bucket %s", denial.Right, denial.Bucket)
+		message = access.WithHint(fmt.Sprintf("the token lacks the right %s on the bucket %s", denial.Right, denial.Bucket), denial.Hint)
 	case denied && denial.Why == access.Missing:
 		code = "NOAUTH"
-		message = "Authentication required: the user name is the bucket, and the password is a token"
+		message = access.WithHint("Authentication required: the user name is the bucket, and the password is a token", denial.Hint)
 	case denied:
 		code = "WRONGPASS"
 	case errors.Is(err, request.ErrOverload), errors.Is(err, request.ErrFull), errors.Is(err, request.ErrQuotaExceeded):

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -193,8 +192,6 @@ func productionOptions(t *testing.T, ports productionPorts, node int, secretFile
 		switch option {
 		case "SecretFile":
 			o.SecretFile = secretFile
-		case "RequireSecret":
-			o.RequireSecret = true
 		case "Join":
 			o.Join = []string{ports.address(0, cluster.Gossip), ports.address(1, cluster.Gossip), ports.address(2, cluster.Gossip)}
 		case "Expect: 3":
@@ -203,8 +200,6 @@ func productionOptions(t *testing.T, ports productionPorts, node int, secretFile
 			o.Zone = "rack-" + name
 		case "AutoManage":
 			o.AutoManage = true
-		case "Logger":
-			o.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 		case "HTTP":
 			o.HTTP = ports.address(node, cluster.HTTP)
 		default:

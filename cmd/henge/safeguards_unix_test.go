@@ -70,10 +70,10 @@ func (s *bashShell) run(want exit.Code, script string) commandResult {
 }
 
 // startSecuredCluster starts nodes with a secret. It returns a shell that connects to them, and the secret's file.
-func startSecuredCluster(t *testing.T, nodes int) (c *cluster.Cluster, s *bashShell, secretFile string) {
+func startSecuredCluster(t *testing.T, nodes int, args ...string) (c *cluster.Cluster, s *bashShell, secretFile string) {
 	t.Helper()
 	dir := t.TempDir()
-	c = cluster.Run(t, cluster.Options{Binary: hengeBinary(t), Nodes: nodes, Dir: dir, Secret: true})
+	c = cluster.Run(t, cluster.Options{Binary: hengeBinary(t), Nodes: nodes, Dir: dir, Secret: true, Args: args})
 	secretFile = filepath.Join(dir, "henge.secret")
 	return c, newBashShell(t, "HENGE_URL="+c.Nodes()[0].URL, "HENGE_SECRET_FILE="+secretFile), secretFile
 }
@@ -82,7 +82,7 @@ func startSecuredCluster(t *testing.T, nodes int) (c *cluster.Cluster, s *bashSh
 // the target. One who opens it on purpose is warned.
 func TestRestore_AdviceKeepsClusterClosed(t *testing.T) {
 	t.Parallel()
-	c, s, _ := startSecuredCluster(t, 1)
+	c, s, _ := startSecuredCluster(t, 1, "--insecure") // so that plain_peers=on would open it
 	trial := startNode(t)
 	trial.run(exit.OK, "put", "ann", "v", "--bucket", "users")
 	trial.run(exit.OK, "settings", "set", "transfer_mibps=7")

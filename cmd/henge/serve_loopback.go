@@ -25,7 +25,7 @@ func (f *serveFlags) checkReachable(ctx context.Context, lookup hostLookup, logg
 	}
 
 	remedy := "add " + strings.Join(append(flagForAllInterfaces("http", f.opts.HTTP), missing...), " ")
-	if f.opts.SecretFile == "" {
+	if f.opts.SecretFile == "" && !f.opts.Insecure {
 		remedy += ", and protect these ports with --secret-file"
 	}
 	if f.fresh && !f.opts.Init && len(remote) == len(f.opts.Join) {

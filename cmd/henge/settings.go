@@ -37,7 +37,7 @@ settings set --help for a description of each setting.`,
 func (a *app) settingsShow() *cobra.Command {
 	return new(clusterFlags).withClient(&cobra.Command{
 		Use:     "show",
-		Short:   "Show cluster settings",
+		Short:   "Show the cluster settings that are in force",
 		Example: `  henge settings show`,
 		Args:    noArgs,
 	}, func(ctx context.Context, c *client.Client, _ []string) error {
@@ -262,7 +262,7 @@ func settingDescriptions() []settingHelp {
 		{"feed_keep_ms", "86400000", "change feed retention, in ms; 600000 to 2592000000"},
 		{"silent_ms", "300000", "how long a joining node may be unresponsive before a layout change drops it, and a member with an empty disk waits to be rebuilt, in ms"},
 		{"skew_ms", "60000", "maximum clock skew before a node rejects writes, in ms; at least 15000"},
-		{"plain_peers", "on", "nodes with a secret also accept peers and clients without TLS; off if the cluster was created with a secret"},
+		{"plain_peers", "on", "nodes with a secret and --insecure also accept peers and clients without TLS; off on other nodes with a secret, and if the cluster was created with one"},
 		{"anonymous", "all", "rights of clients without a token: none, metrics, read or all; defaults to none while plain_peers is off"},
 		{"hold_level", "0", "highest format level that the cluster may rise to a day after an upgrade; 0 means no limit"},
 	}

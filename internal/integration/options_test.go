@@ -73,7 +73,7 @@ func TestOpen_EmptyDirectoryNameInMemory(t *testing.T) {
 
 // ClientAddr is the address advertised to clients in the layout.
 func TestOptions_ClientAddr(t *testing.T) {
-	n := openInMemory(t, henge.Options{Partitions: 8, ClientAddr: "shop.example:8080"})
+	n := openInMemory(t, henge.Options{Partitions: 8, ClientAddr: "shop.example:8080", Insecure: true})
 	if got := n.Layout().Nodes[0].HTTP; got != "shop.example:8080" {
 		t.Errorf("advertised address is %q", got)
 	}

@@ -39,7 +39,7 @@ func main() {
 }
 
 func run() error {
-	c := config{node: henge.Options{AutoManage: true, RequireSecret: true, Logger: slog.Default()}}
+	c := config{node: henge.Options{AutoManage: true, Logger: slog.Default()}}
 	flag.StringVar(&c.dataDir, "data", "", "data directory")
 	flag.StringVar(&c.backupDir, "backup", "", "directory for hourly backups of the whole cluster; set it on one copy")
 	listen := flag.String("listen", "127.0.0.1:8080", "address of the service, with /metrics, /livez and /readyz")

@@ -138,7 +138,7 @@ func TestCredentials_LostAdminToken(t *testing.T) {
 	d.await(help, "restart one node with a temporary --secret-file")
 	d.save(d.await(help, "secret new"), "recovery.secret")
 	create := strings.Replace(d.await(help, "token create NAME --can admin"), "NAME", "rescue", 1)
-	d.start(0, "--secret-file recovery.secret")
+	d.start(0, "--secret-file recovery.secret "+d.await(help, "--insecure"))
 	secured := " --pinned --secret-file recovery.secret --url https://" + d.network.Address(0, cluster.HTTP)
 	d.await("status"+secured, "All keys can be read and written")
 	d.save(create+secured, "rescue.token")
