@@ -85,7 +85,7 @@ func (s *State) Delete() {
 
 // defaultExpiryName is the metadata entry that marks an expiry as the bucket's default. It repeats that expiry in Unix
 // milliseconds, so that it lapses when the expiry changes by a TTL renewal, which keeps the metadata. As ordinary
-// metadata, it passes through older nodes, exports and backups.
+// metadata, it passes through exports and backups.
 const defaultExpiryName = "redis-default-expiry"
 
 // SetDefaultExpiry makes the value, which must exist, expire after the bucket's TTL, or never if there is none.
