@@ -55,3 +55,19 @@ func TestEmbeddedService_GracePeriodCoversWait(t *testing.T) {
 		}
 	}
 }
+
+// No manifest keeps a node's data on its machine's own disk, from which the kubelet evicts pods at 10% of free space, or
+// sets a limit that makes the kubelet evict a pod that grows.
+func TestManifests_DataHasOwnVolume(t *testing.T) {
+	comments := regexp.MustCompile(`#.*`)
+	evicting := regexp.MustCompile(`emptyDir|hostPath|ephemeral-storage`)
+	for _, path := range []string{"examples/carts/statefulset.yaml", "examples/carts/deployment.yaml", "deploy/kubernetes.yaml"} {
+		manifest := comments.ReplaceAllString(string(must.Get(os.ReadFile(path))(t)), "")
+		if field := evicting.FindString(manifest); field != "" {
+			t.Errorf("%s uses %s", path, field)
+		}
+		if !strings.Contains(manifest, "volumeClaimTemplate") {
+			t.Errorf("%s claims no volume", path)
+		}
+	}
+}

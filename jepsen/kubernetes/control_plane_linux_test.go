@@ -81,7 +81,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 	common := []string{"--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"}
 	startDaemon(t, "kube-scheduler", common...)
 	startDaemon(t, "kube-controller-manager", append(common,
-		"--controllers=statefulset,deployment,replicaset,endpointslice,disruption,job,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector")...)
+		"--controllers=statefulset,deployment,replicaset,endpointslice,disruption,job,serviceaccount,persistentvolume-binder,pvc-protection,ephemeral-volume,garbagecollector")...)
 	for i := range machines {
 		must.Do(t, c.call(t.Context(), http.MethodPost, "/api/v1/nodes", fmt.Sprintf(machineTemplate, i, i%3), nil))
 	}

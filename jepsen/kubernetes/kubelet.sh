@@ -86,9 +86,21 @@ END
   wait
 }
 
+# add_volumes N gives a machine local volumes, which the default storage class binds. A volume is never reused, so there are
+# more than the pods that any drill starts on all machines together.
+add_volumes() {
+  for v in "m$1"-{1..16}; do
+    mkdir -p "volumes/$v/lost+found"
+    printf -- '---\n%s\n' "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $v}, spec: {storageClassName: local,
+      capacity: {storage: 100Gi}, accessModes: [ReadWriteOnce], local: {path: $PWD/volumes/$v}, nodeAffinity: {required:
+      {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [m$1]}]}]}}}}"
+  done | kubectl create --filename - >/dev/null
+}
+
 # switch_on N boots a machine. One that has run before keeps its disk and its address.
 switch_on() {
   if [ ! -e "/run/netns/m$1" ]; then
+    add_volumes "$1"
     ip netns add "m$1"
     ip link add "m$1" master lan type veth peer eth0 netns "m$1"
     ip route add "10.244.$1.0/24" via "10.88.0.1$1"
@@ -134,19 +146,10 @@ cluster() {
   printf 'cluster.local {\n kubernetes {\n kubeconfig kubeconfig c\n ttl 30\n }\n cache 30\n}\n. {\n template ANY ANY {\n rcode NXDOMAIN\n }\n}\n' >Corefile
   daemon coredns
 
-  # Each machine has four local volumes, which the default storage class binds.
   echo '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer,
     metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}' | sed '1i ---' >storage.yaml
-  for i in $machines; do
-    switch_on "$i"
-    for v in "m$i"-{a,b,c,d}; do
-      mkdir -p "volumes/$v/lost+found"
-      printf -- '---\n%s\n' "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $v}, spec: {storageClassName: local,
-        capacity: {storage: 100Gi}, accessModes: [ReadWriteOnce], local: {path: $PWD/volumes/$v}, nodeAffinity: {required:
-        {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [m$i]}]}]}}}}" >>storage.yaml
-    done
-  done
   kubectl apply --filename storage.yaml >/dev/null
+  for i in $machines; do switch_on "$i"; done
   for i in $machines; do await kubectl wait --for condition=Ready "node/m$i"; done
   await kubectl get serviceaccount default
   echo "the cluster is ready after $SECONDS s" >&2

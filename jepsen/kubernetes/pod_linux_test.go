@@ -53,7 +53,7 @@ type probe struct {
 
 type volume struct {
 	Name                  string
-	EmptyDir              *struct{}
+	Ephemeral             *struct{}
 	PersistentVolumeClaim struct{ ClaimName string }
 	Secret                struct {
 		SecretName  string
@@ -254,16 +254,13 @@ func (p *pod) createRoot(ctx context.Context) error {
 	return err
 }
 
-// mount provides an empty directory, a secret or a claim at the target, to the pod's fsGroup.
+// mount provides a secret or a claim at the target, to the pod's fsGroup.
 func (p *pod) mount(ctx context.Context, v volume, target string) error {
 	if err := os.MkdirAll(target, 0o755); err != nil {
 		return err
 	}
 	group := p.Spec.SecurityContext.FSGroup
 
-	if v.EmptyDir != nil {
-		return errors.Join(os.Chmod(target, 0o770), os.Chown(target, 0, group))
-	}
 	if v.Secret.SecretName != "" {
 		var secret struct{ Data map[string][]byte }
 		err := p.kubelet.call(ctx, http.MethodGet, corePath+"secrets/"+v.Secret.SecretName, "", &secret)
@@ -274,8 +271,12 @@ func (p *pod) mount(ctx context.Context, v volume, target string) error {
 		return err
 	}
 
+	claimName := v.PersistentVolumeClaim.ClaimName
+	if v.Ephemeral != nil {
+		claimName = p.Metadata.Name + "-" + v.Name
+	}
 	var claim struct{ Metadata metadata }
-	if err := p.kubelet.call(ctx, http.MethodGet, corePath+"persistentvolumeclaims/"+v.PersistentVolumeClaim.ClaimName, "", &claim); err != nil {
+	if err := p.kubelet.call(ctx, http.MethodGet, corePath+"persistentvolumeclaims/"+claimName, "", &claim); err != nil {
 		return err
 	}
 	dir := filepath.Join("volumes", claim.Metadata.UID)

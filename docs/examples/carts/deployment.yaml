@@ -1,5 +1,5 @@
-# The carts service as a Deployment, whose pods have no persistent volumes and hand over their data before they exit. It needs
-# one machine more than it has replicas, and the Secret "carts". See docs/embedded-service.md.
+# The carts service as a Deployment, whose pods hand over their data before they exit, because their volumes end with them. It
+# needs one machine more than it has replicas, a default storage class, and the Secret "carts". See docs/embedded-service.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -82,13 +82,20 @@ spec:
             failureThreshold: 6
             terminationGracePeriodSeconds: 30 # do not wait the whole grace period for a process that hangs
           resources:
-            requests: {cpu: 500m, memory: 1Gi, ephemeral-storage: 10Gi}
+            requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
       volumes:
-        - {name: data, emptyDir: {}}
+        # Not an emptyDir: the kubelet would evict the pod and delete its data before the node finds the disk full.
+        - name: data
+          ephemeral:
+            volumeClaimTemplate:
+              spec:
+                accessModes: [ReadWriteOnce]
+                resources:
+                  requests: {storage: 20Gi}
         - name: secret
           secret: {secretName: carts, defaultMode: 0440}
