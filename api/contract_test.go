@@ -276,6 +276,7 @@ func checkRequest(t *testing.T, r *http.Request, item *openapi3.PathItem, op *op
 var globalHeaders = []string{
 	"Content-Type", "Content-Length", "Cache-Control", "X-Content-Type-Options", "Date", "Connection", "Henge-Cluster",
 	"Vary", "Access-Control-Allow-Origin", "Access-Control-Expose-Headers", // if --web-host is set
+	"Cross-Origin-Resource-Policy", "X-Frame-Options", // for a browser, if the node has no secret
 }
 
 func checkHeaders(t *testing.T, response *testResponse, documented *openapi3.Response) {

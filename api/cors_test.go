@@ -5,14 +5,16 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 func urlAt(host, path string) string { return "http://" + host + path }
 
-// newWebServer returns a server with the given Options.WebHosts.
+// newWebServer returns a server with the given Options.WebHosts. It is insecure, so that only the rules of all nodes apply.
 func newWebServer(t *testing.T, s *fakeNode, hosts ...string) *api.Server {
 	t.Helper()
-	server, err := api.New(api.Options{Keys: s, Admin: s, WebHosts: hosts})
+	server, err := api.New(api.Options{Keys: s, Admin: s, WebHosts: hosts, Insecure: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +24,7 @@ func newWebServer(t *testing.T, s *fakeNode, hosts ...string) *api.Server {
 // A browser sends requests on behalf of any page, even to loopback, so cross-origin writes are rejected.
 func TestOrigin_RejectsCrossSiteWrites(t *testing.T) {
 	s := &fakeNode{value: oneValue()}
-	h := newServer(t, s)
+	h := newWebServer(t, s)
 	for name, headers := range map[string][]string{
 		"Sec-Fetch-Site and Origin": {"Sec-Fetch-Site", "cross-site", "Origin", "http://example.org"},
 		"Origin only":               {"Origin", "http://example.org"},
@@ -149,5 +151,61 @@ func TestOrigin_CORSForWebHost(t *testing.T) {
 	}
 	if got := requireStatus(t, doRequest(t, h, newRequest("GET", urlAt("localhost:7420", key), "", preflight[:4]...)), 200).Header; got.Get("Access-Control-Allow-Origin") != "" {
 		t.Errorf("an unlisted origin may read the response: %v", got)
+	}
+}
+
+// A node that trusts its machine rejects the reads of foreign pages, or makes the browser withhold the response.
+func TestOrigin_LocalOnlyReads(t *testing.T) {
+	const served, withheld, rejected = "served", "withheld", "rejected"
+	for name, tc := range map[string]struct {
+		host    string
+		headers []string
+		want    string
+	}{
+		"program at an address":          {"127.0.0.1:7420", nil, served},
+		"program at an upstream's name":  {"henge_nodes", nil, served},
+		"program in a container":         {"host.docker.internal:7420", nil, served},
+		"program below localhost":        {"db.localhost", nil, served},
+		"program at a web host":          {"Shop.Example.:7420", nil, served},
+		"httptest":                       {"example.com", nil, served},
+		"rebinding":                      {"evil.example:7420", nil, rejected},
+		"rebinding by a similar name":    {"localhost.internal.example.com", nil, rejected},
+		"rebinding through a link":       {"evil.example", []string{"Referer", "https://shop.example/"}, rejected},
+		"web host calls another name":    {"db.shop.example", []string{"Origin", "https://shop.example"}, served},
+		"web host embeds":                {"localhost", []string{"Sec-Fetch-Site", "cross-site", "Referer", "https://shop.example/"}, served},
+		"foreign page embeds":            {"localhost", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "script"}, rejected},
+		"foreign page fetches":           {"localhost", []string{"Sec-Fetch-Site", "cross-site", "Origin", "null", "Referer", "https://shop.example/"}, rejected},
+		"page on another port has frame": {"localhost", []string{"Sec-Fetch-Site", "same-site", "Sec-Fetch-Dest", "iframe"}, rejected},
+		"link":                           {"localhost", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document"}, withheld},
+		"browser names no site":          {"0.0.0.0:7420", []string{"User-Agent", "Mozilla/5.0"}, withheld},
+	} {
+		read := func(opts api.Options, anonymous string) string {
+			node := &fakeNode{value: oneValue(), settings: ring.Settings{Anonymous: anonymous}}
+			opts.Keys = node
+			opts.Admin = node
+			opts.WebHosts = []string{"shop.example"}
+			r := doRequest(t, must.Get(api.New(opts))(t), newRequest("GET", urlAt(tc.host, key), "", tc.headers...))
+			switch {
+			case r.StatusCode == 403 && decodeProblem(t, r).Code == "cross_origin":
+				return rejected
+			case r.Header.Get("Cross-Origin-Resource-Policy") == "same-origin" && r.Header.Get("X-Frame-Options") == "SAMEORIGIN":
+				return withheld
+			}
+			return served
+		}
+
+		for _, anonymous := range []string{"", ring.AnonymousRead} {
+			if got := read(api.Options{}, anonymous); got != tc.want {
+				t.Errorf("%s, anonymous=%q: %s, want %s", name, anonymous, got, tc.want)
+			}
+		}
+
+		// An operator who has decided on the access of other machines has also decided on that of pages.
+		hasSecret := api.Options{IsAdmin: func(string) bool { return false }}
+		for _, got := range []string{read(api.Options{Insecure: true}, ""), read(hasSecret, ring.AnonymousRead), read(api.Options{}, ring.AnonymousNone)} {
+			if got != served {
+				t.Errorf("%s: %s by a node that is not local-only", name, got)
+			}
+		}
 	}
 }
