@@ -71,6 +71,7 @@ func (a *app) runDev(cmd *cobra.Command, f *devFlags) error {
 	opts := dev.Options{
 		Executable: executable, DisplayName: displayName(executable), Nodes: f.nodes, BasePort: f.basePort, Secure: f.secure,
 		ExtraArgs: []string{"--log-level", f.level.String(), "--local-gossip", "--web-host", "localhost"}, Environ: withoutHengeVars(a.environ), Out: a.std.out, JSON: a.format == output.JSON,
+		IsTerminal: isTerminal(a.std.out),
 	}
 	opts.Dir, opts.Temporary, err = resolveDevDir(f.dir)
 	if err != nil {

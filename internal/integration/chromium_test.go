@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,17 +24,24 @@ type browser struct {
 	messages *bufio.Reader
 	lastID   int
 	session  string
+
+	allowsViolations bool // a page may do what the browser's security policies forbid
 }
 
 // startChromium starts the browser named by HENGE_CHROMIUM, or else chromium. Until the test ends, an uncaught exception
-// or a violation of the Content-Security-Policy fails it.
-func startChromium(t *testing.T) *browser {
+// or a violation of the Content-Security-Policy fails it. The browser resolves only the given names, all to loopback.
+func startChromium(t *testing.T, names ...string) *browser {
 	t.Helper()
+	var rules strings.Builder
+	for _, name := range names {
+		rules.WriteString("MAP " + name + " 127.0.0.1, ")
+	}
+
 	// The profile is not in t.TempDir, whose removal fails the test if a child of the browser is still writing to it.
 	profile := must.Get(os.MkdirTemp("", "henge-chromium"))(t) //nolint:usetesting // see above
 	cmd := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("HENGE_CHROMIUM"), "chromium"), "--headless", "--remote-debugging-pipe", "--user-data-dir="+profile,
 		"--disable-gpu", "--disable-quic", "--disable-dev-shm-usage", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
-		"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--hide-scrollbars")
+		"--no-proxy-server", "--host-resolver-rules="+rules.String()+"MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--hide-scrollbars")
 	if os.Geteuid() == 0 {
 		cmd.Args = append(cmd.Args, "--no-sandbox") // Chromium refuses to start as root with its sandbox
 	}
@@ -88,8 +96,9 @@ func (b *browser) call(method string, params object, result any) {
 			Params, Result, Error json.RawMessage
 		}
 		must.Do(b.t, json.Unmarshal(raw[:len(raw)-1], &m))
+		isViolation := m.Method == "Log.entryAdded" && bytes.Contains(m.Params, []byte(`"source":"security"`))
 		switch {
-		case m.Method == "Runtime.exceptionThrown", m.Method == "Log.entryAdded" && bytes.Contains(m.Params, []byte(`"source":"security"`)):
+		case m.Method == "Runtime.exceptionThrown", isViolation && !b.allowsViolations:
 			b.t.Errorf("error in the page: %s", m.Params)
 		case m.ID != b.lastID:
 		case m.Error != nil:

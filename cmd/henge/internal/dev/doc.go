@@ -11,7 +11,8 @@
 //
 // "henge dev add", "start" and "remove" change a running cluster through a loopback control port, base+3. That port
 // also serves the web console, with buttons to kill and restart nodes. All changes run on the goroutine that monitors
-// the nodes. Node names are never reused, so a new node cannot pick up the data of a removed one.
+// the nodes. Node names are never reused, so a new node cannot pick up the data of a removed one. In a secure cluster,
+// changes through that port need the token in DIR/dev.token, and reads have the rights of the token that they carry.
 //
 // Directory layout:
 //

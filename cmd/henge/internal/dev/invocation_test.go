@@ -36,7 +36,7 @@ func TestInvocation_GoRun(t *testing.T) {
 			t.Chdir(filepath.Join(root, c.dir))
 			node := planCluster(testOptions("/var/c"))[0]
 			serve := node.ServeLine(invocation(c.executable, c.executable, c.build)...)
-			text := welcomeText([]NodeInfo{{Name: node.Name, Serve: serve}}, DefaultBasePort) +
+			text := welcomeText([]NodeInfo{{Name: node.Name, Serve: serve}}, DefaultBasePort, "") +
 				Event{Event: Died, Node: node.Name, Serve: serve, Base: DefaultBasePort}.formatText()
 			for _, args := range []string{"status", "dev add", "dev start n1", "serve --data"} {
 				if want := " " + c.want + " " + args; !strings.Contains(text, want) {

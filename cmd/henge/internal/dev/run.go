@@ -115,8 +115,12 @@ func Run(ctx context.Context, o Options) error {
 	if err == nil && c.secret != nil {
 		err = c.ensureToken(ctx)
 	}
+	var token string
+	if err == nil && c.secret != nil && o.IsTerminal {
+		token, err = readToken(o.tokenPath())
+	}
 	if err == nil {
-		c.emit(Event{Event: Ready, Nodes: c.nodeInfos(), Base: o.BasePort})
+		c.emit(Event{Event: Ready, Nodes: c.nodeInfos(), Base: o.BasePort, consoleToken: token})
 		c.monitorLoop(ctx)
 	}
 	return errors.Join(err, c.stopAll(context.WithoutCancel(ctx), err))
