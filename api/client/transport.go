@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"time"
@@ -45,6 +46,27 @@ func (c *Client) newHTTPClient(maxConns int) *http.Client {
 	}
 }
 
+// maxRedirects is the limit of an http.Client without a CheckRedirect function.
+const maxRedirects = 10
+
+// withoutDowngrades returns a copy of h that follows no redirect from https to http. net/http would repeat the token in
+// the clear if the host stays the same, and the value in any case.
+func withoutDowngrades(h http.Client) *http.Client {
+	check := h.CheckRedirect
+	h.CheckRedirect = func(next *http.Request, via []*http.Request) error {
+		switch {
+		case via[len(via)-1].URL.Scheme == "https" && next.URL.Scheme != "https":
+			return http.ErrUseLastResponse
+		case check != nil:
+			return check(next, via)
+		case len(via) >= maxRedirects:
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}
+	return &h
+}
+
 // dialTLS connects and completes the TLS handshake. Handshake failures are reported as dial errors, because no request
 // has been sent yet.
 func (c *Client) dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string) (net.Conn, error) {
@@ -63,6 +85,9 @@ func (c *Client) dialTLS(ctx context.Context, dial func(ctx context.Context, net
 	}
 	_ = conn.Close() // ignore a close error, because the handshake error is more informative
 
+	if _, isPlain := errors.AsType[tls.RecordHeaderError](err); isPlain {
+		err = fmt.Errorf("%w; if the node does not use TLS, and requests and tokens may travel in the clear, write http:// before its address", err)
+	}
 	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted && c.reload != nil {
 		c.reloadCredentials(err) // for the next attempt, which follows as after any failure to connect
 	}

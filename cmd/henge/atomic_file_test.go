@@ -52,7 +52,7 @@ func TestAtomicFile_KeepsExistingFile(t *testing.T) {
 
 func TestAtomicFile_KeepsPartialOutput(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
-	f := must.Get(createAtomic(path))(t)
+	f := must.Get(createAtomic(path, privateMode))(t)
 	must.Get(f.WriteString("half"))(t)
 	planted := errors.New("planted")
 	if err := f.finish(planted); !errors.Is(err, planted) {

@@ -208,7 +208,7 @@ func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
 
 // writeFile atomically replaces the file at path with the output of write.
 func writeFile(path string, write func(io.Writer) error) error {
-	file, err := createAtomic(path)
+	file, err := createAtomic(path, publicMode)
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (a *app) openBenchTarget(ctx context.Context, f *benchFlags, opts *bench.Op
 	if f.embedded {
 		return a.startEmbedded(ctx, f, opts)
 	}
-	c, err := f.newClient(client.Options{URLs: f.seedURLs(), Pinned: f.pinned, MaxConns: max(client.DefaultMaxConns, opts.Clients)})
+	c, err := f.newClient(client.Options{URLs: f.seeds(), Pinned: f.pinned, MaxConns: max(client.DefaultMaxConns, opts.Clients)})
 	if err != nil {
 		return benchTarget{}, err
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
@@ -95,5 +96,40 @@ func TestPinned_UsesOnlyGivenURLs(t *testing.T) {
 	s.run(exit.OK, "keys", "--pinned")
 	if n := misrouted.Load(); n > 0 {
 		t.Errorf("%d requests went to an address that is not in --url", n)
+	}
+}
+
+// With a CA or the secret, a bare address means https, so that neither a token nor a value reaches a node without TLS.
+func TestConnect_BareAddressWithTLSFlags(t *testing.T) {
+	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("%s %s arrived in the clear", r.Method, r.URL)
+	}))
+	defer plain.Close()
+
+	s := testShell{t: t, url: strings.TrimPrefix(plain.URL, "http://")}
+	secretFile := writeSecretFile(t, s.run(exit.OK, "secret", "new").out)
+	ca := writeSecretFile(t, s.run(exit.OK, "ca", "--secret-file", secretFile).out)
+	for _, flags := range [][]string{{"--ca", ca, "--token", "t"}, {"--secret-file", secretFile}} {
+		r := s.tryRun("", append([]string{"put", "k", "v", "--timeout", "200ms"}, flags...)...)
+		if r.code == exit.OK {
+			t.Errorf("the put with %s succeeded", flags[0])
+		}
+	}
+}
+
+// The default URL is not the user's choice of http, so a token reaches the members on other machines only over TLS.
+func TestConnect_MemberURL(t *testing.T) {
+	for args, want := range map[string]string{
+		"":                                      "http://db2:7420",
+		"--token t":                             "https://db2:7420",
+		"--token-file t --url db1:7420":         "https://db2:7420",
+		"--token t --url http://127.0.0.1:7420": "http://db2:7420",
+	} {
+		var flags clusterFlags
+		flags.addFlags(new(cobra.Command))
+		must.Do(t, flags.cmd.ParseFlags(strings.Fields(args)))
+		if got := flags.memberURL(request.MemberStatus{HTTP: "db2:7420"}); got != want {
+			t.Errorf("with %q, a member's URL is %s, want %s", args, got, want)
+		}
 	}
 }

@@ -379,7 +379,7 @@ func (a *app) openFailureLog(path string, in *importInput, preamble []byte) (*fa
 	if info, err := os.Stat(path); err == nil && os.SameFile(info, in.file) {
 		return nil, usageErrorf("--failed %s is the input file: use another path", path)
 	}
-	f, err := createAtomic(path)
+	f, err := createAtomic(path, privateMode)
 	if err != nil {
 		return nil, exit.With(exit.Usage, fmt.Errorf("cannot create the --failed file: %w", err))
 	}

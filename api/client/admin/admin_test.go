@@ -43,7 +43,7 @@ func ExampleNew() {
 
 func TestApply_NoTokenOverHTTP(t *testing.T) {
 	text := []byte(secret.New())
-	for url, sent := range map[string]bool{"http://127.0.0.1:7420": false, "https://127.0.0.1:7420": true} {
+	for url, sent := range map[string]bool{"http://127.0.0.1:7420": false, "https://127.0.0.1:7420": true, "127.0.0.1:7420": true} {
 		o := client.Options{URLs: []string{"https://127.0.0.1:7430", url}}
 		if err := admin.Apply(text, &o); err != nil {
 			t.Fatal(err)

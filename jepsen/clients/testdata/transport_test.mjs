@@ -151,3 +151,9 @@ test('an error by which Next.js makes a page dynamic is passed on, and a refused
     assert.equal(calls, 2)
   }
 })
+
+test('an address needs a scheme, so that a token never travels in the clear by accident', () => {
+  for (const address of ['db1:7420', '10.0.0.1:7420', '//db1:7420']) {
+    assert.throws(() => new Client(address, { token }), TypeError)
+  }
+})

@@ -131,6 +131,9 @@ class TransportTest(unittest.TestCase):
         client._headers["Henge-Cluster"] = "0123456789abcdef"
         self.assertRaisesRegex(HengeError, "create a new Client.*wrong_cluster", Bucket(client, "carts").get, "key")
 
+    def test_address_needs_scheme(self) -> None:
+        self.assertRaisesRegex(ValueError, "invalid node URLs", Client, URL.removeprefix("https://"), token=TOKEN)
+
     def test_http_to_tls_node(self) -> None:
         self.assertRaisesRegex(HengeError, "use https://", Bucket(URL.replace("https", "http"), "carts").get, "key")
 

@@ -40,6 +40,9 @@ func NewHTTPBucket(o client.Options, name string) (*HTTPBucket, error) {
 	p := &HTTPBucket{opts: o, name: name, http: &http.Client{
 		Transport: &http.Transport{MaxIdleConnsPerHost: o.MaxConns, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: o.Roots}},
 		Timeout:   plainTimeout,
+
+		// A redirect could repeat the token without TLS.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	for _, at := range o.URLs {
 		u, err := url.Parse(at)
