@@ -11,8 +11,8 @@ import (
 var binaries = struct {
 	mu    sync.Mutex // held during a build, so that parallel tests wait for one build
 	dirs  []string
-	paths map[Release]string // the empty Release is this version
-}{paths: make(map[Release]string)}
+	paths map[string]string // by commit; "" is this version
+}{paths: make(map[string]string)}
 
 // Built returns the path of the henge binary, which is built once per test process. The package's TestMain must call
 // Main to remove it.
@@ -21,17 +21,11 @@ func Built(t testing.TB) string {
 	return buildOnce(t, "", Build)
 }
 
-// Built is like the function Built, but returns the release's binary. It fails the test if the clone lacks the commit.
-func (r Release) Built(t testing.TB) string {
-	t.Helper()
-	return buildOnce(t, r, r.Build)
-}
-
-func buildOnce(t testing.TB, r Release, build func(ctx context.Context, dir string) (string, error)) string {
+func buildOnce(t testing.TB, commit string, build func(ctx context.Context, dir string) (string, error)) string {
 	t.Helper()
 	binaries.mu.Lock()
 	defer binaries.mu.Unlock()
-	if path, found := binaries.paths[r]; found {
+	if path, found := binaries.paths[commit]; found {
 		return path
 	}
 
@@ -46,7 +40,7 @@ func buildOnce(t testing.TB, r Release, build func(ctx context.Context, dir stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	binaries.paths[r] = path
+	binaries.paths[commit] = path
 	return path
 }
 

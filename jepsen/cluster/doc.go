@@ -19,5 +19,5 @@
 //	DIR/n1/log     the node's log, across all restarts
 //
 // Tests should use Run, which kills the cluster when the test ends and prints the logs if it failed. Built
-// provides the binary of this version, and Release.Built that of an earlier one.
+// provides the binary of this version, and with the build tag long, Release.Built provides that of an earlier one.
 package cluster

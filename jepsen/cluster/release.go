@@ -1,3 +1,5 @@
+//go:build long
+
 package cluster
 
 import (
@@ -9,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"testing"
 
 	"github.com/hengedb/henge/internal/source"
 )
@@ -21,6 +24,12 @@ const (
 	PreviousRelease Release = "64d4dd44" // 0.13.0, from which a rolling upgrade works
 	OutdatedRelease Release = "130b4a31" // 0.12.0, from which it is refused
 )
+
+// Built is like the function Built, but returns the release's binary. It fails the test if the clone lacks the commit.
+func (r Release) Built(t testing.TB) string {
+	t.Helper()
+	return buildOnce(t, string(r), r.Build)
+}
 
 // Build builds the release's henge binary into dir and returns its path. It needs a clone with the full git history.
 //
