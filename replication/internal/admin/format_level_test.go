@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -113,4 +114,46 @@ func TestFinalizeUpgrade_RaisesHeldLevel(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Neither a request nor the end of the rollback period raises the level with the vote of a member that runs the previous
+// release, whether gossip has missed its rollback or it starts while the majority is awaited.
+func TestFormatLevel_NotRaisedBesideRolledBackMember(t *testing.T) {
+	raises := map[string]func(*testCluster, *testNode) error{
+		"finalize": func(c *testCluster, n *testNode) error { return n.FinalizeUpgrade(c.t.Context()) },
+		"period":   func(c *testCluster, n *testNode) error { return n.UpdateFormatLevel(c.t.Context(), c.Peers()) },
+	}
+	for name, raise := range raises {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, 3, func(t *testing.T, c *testCluster) {
+				c.beginUpgrade(0)
+				c.reportLevels(ring.Level, ring.Level, ring.Level)
+				c.adoptState(func(st *ring.State) { st.UpgradedMillis = time.Now().Add(-ring.RollbackPeriod).UnixMilli() })
+				nodes := slices.SortedFunc(slices.Values(c.nodes), func(a, b *testNode) int { return cmp.Compare(a.ID, b.ID) })
+				leader, rolledBack := nodes[0], nodes[1]
+
+				rolledBack.Level.Store(ring.MinLevel)
+				if err := raise(c, leader); !errors.Is(err, request.ErrLevel) || !strings.Contains(err.Error(), rolledBack.Name) {
+					t.Errorf("beside a running member: got %v, want ErrLevel with its name", err)
+				}
+
+				c.cut(leader, nodes[1:]...)
+				time.AfterFunc(3*time.Second, func() { c.heal(leader, nodes[1:]...) })
+				if err := raise(c, leader); err == nil {
+					t.Error("no error without a majority")
+				}
+				time.Sleep(10 * time.Second)
+				if got := leader.Agent.ClusterState().Format; got != ring.MinLevel {
+					t.Fatalf("the level has risen to %d", got)
+				}
+
+				// A member that is down does not prevent the rise.
+				c.cut(rolledBack, leader, nodes[2])
+				must.Do(t, raise(c, leader))
+				if got := leader.Agent.ClusterState().Format; got != ring.Level {
+					t.Errorf("level %d, want %d", got, ring.Level)
+				}
+			})
+		})
+	}
 }
