@@ -32,6 +32,14 @@ func newSecret(dir string) (*clusterSecret, error) {
 	return &clusterSecret{s, file}, os.WriteFile(file, []byte(text+"\n"), 0o600)
 }
 
+// Secret returns the cluster secret, or nil if there is none.
+func (c *Cluster) Secret() *secret.Secret {
+	if c.secret == nil {
+		return nil
+	}
+	return c.secret.Secret
+}
+
 // urlScheme returns the prefix of the nodes' URLs. s may be nil.
 func (s *clusterSecret) urlScheme() string {
 	if s == nil {

@@ -1,0 +1,171 @@
+//go:build unix && long
+
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// This file tests upgrades from the previous release.
+
+// Finalizing is refused while a member runs the previous release or was last seen with it. Afterwards it raises the level
+// at once, removes the hold, and can be repeated. The previous release then no longer starts.
+func TestUpgrade_Finalize(t *testing.T) {
+	t.Parallel()
+	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
+	c.run(c.previous, "settings", "set", fmt.Sprint("hold_level=", ring.MinLevel))
+
+	c.roll(c.current, n1, n2)
+	c.expectLevelError(n1, "n3")
+	c.expectLevelError(n3, "henge status")
+	c.stop(n3)
+	c.expectLevelError(n2, "n3")
+
+	c.start(c.current, n3)
+	c.awaitStatus("only the hold keeps the level", func(s request.Status) bool {
+		return s.Level == ring.MinLevel && strings.Contains(s.HeldBack, "hold_level") && s.LevelRisesAt.IsZero()
+	}, c.Nodes()...)
+
+	for range 2 {
+		c.run(c.current, "upgrade", "finalize")
+	}
+	must.Do(t, c.Kill())
+	c.start(c.current, c.Nodes()...)
+	c.awaitLevel(ring.Level, c.Nodes()...)
+	if hold := must.Get(c.client(n2).Settings(t.Context()))(t).HoldLevel; hold != 0 {
+		t.Errorf("hold_level is still %d", hold)
+	}
+
+	c.stop(n3)
+	c.expectExit(c.previous, n3, unknownFormat)
+	c.start(c.current, n3)
+	c.checkOwnKeys(n3, "before")
+}
+
+// expectLevelError checks that n refuses to finalize the upgrade, with an error that contains text.
+func (c *upgradeCluster) expectLevelError(n *cluster.Node, text string) {
+	c.t.Helper()
+	if err := c.client(n).FinalizeUpgrade(c.t.Context()); !errors.Is(err, request.ErrLevel) || !strings.Contains(err.Error(), text) {
+		c.t.Errorf("finalize through %s: got %v, want ErrLevel with %q", n.Name, err, text)
+	}
+}
+
+// The previous release starts on a directory in which the time of the upgrade is recorded, and clears that time, whether
+// or not it is the layout leader. A crash or a restart with this version keeps it.
+func TestUpgrade_RollbackRestartsPeriod(t *testing.T) {
+	t.Parallel()
+	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	nodes := c.nodesByID()
+	c.roll(c.current, nodes...)
+	risesAt := c.awaitRollbackPeriod()
+
+	must.Do(t, c.Kill())
+	c.start(c.current, nodes...)
+	if got := c.awaitRollbackPeriod(); !got.Equal(risesAt) {
+		t.Errorf("a crash has moved the rise from %v to %v", risesAt, got)
+	}
+
+	for i, rolledBack := range [][]*cluster.Node{nodes[:1], nodes[2:], nodes} {
+		c.stop(rolledBack...)
+		c.start(c.previous, rolledBack...)
+		c.awaitStatus("the rollback is recorded", func(s request.Status) bool {
+			isPrevious := func(m request.MemberStatus) bool { return m.Level == ring.MinLevel }
+			return s.LevelRisesAt.IsZero() && slices.ContainsFunc(s.Members, isPrevious)
+		}, nodes...)
+		c.writeKeys(rolledBack[0], fmt.Sprint("rollback", i, "-"), request.All)
+
+		upgradedAgain := time.Now()
+		c.roll(c.current, rolledBack...)
+		if got := c.awaitRollbackPeriod(); got.Before(upgradedAgain.Add(ring.RollbackPeriod)) {
+			t.Errorf("rollback %d: the level rises at %v, less than a day after the second upgrade at %v", i, got, upgradedAgain)
+		}
+	}
+	c.checkKeys(nodes[0], request.All, "before", "rollback0-", "rollback1-", "rollback2-")
+}
+
+// awaitRollbackPeriod waits until all nodes name the time at which the format level rises, and returns it.
+func (c *upgradeCluster) awaitRollbackPeriod() (risesAt time.Time) {
+	c.t.Helper()
+	c.awaitStatus("the rollback period has begun", func(s request.Status) bool {
+		risesAt = s.LevelRisesAt
+		return s.Level == ring.MinLevel && !risesAt.IsZero() && strings.Contains(s.HeldBack, "henge upgrade finalize")
+	}, c.Nodes()...)
+	return risesAt
+}
+
+// The commands of both releases, and so their Go clients, work through the nodes of both until the level has risen. Those
+// of the previous release also work afterwards.
+func TestUpgrade_CommandsOfBothReleases(t *testing.T) {
+	t.Parallel()
+	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
+
+	c.roll(c.current, n1)
+	c.runCommands("old-through-new", c.previous, n1)
+	c.runCommands("new-through-old", c.current, n2)
+	c.runCommands("new-through-new", c.current, n1)
+
+	c.roll(c.current, n2, n3)
+	c.awaitRollbackPeriod()
+	c.runCommands("new-before-rise", c.current, n2)
+
+	c.run(c.current, "upgrade", "finalize")
+	c.awaitLevel(ring.Level, c.Nodes()...)
+	c.runCommands("old-after-rise", c.previous, n3)
+}
+
+// runCommands runs commands of the previous release's manual with a binary through n. It creates buckets and a token whose
+// names begin with name.
+func (c *upgradeCluster) runCommands(name, binary string, n *cluster.Node) {
+	c.t.Helper()
+	placeholders := strings.NewReplacer("NAME", name, "DIR", filepath.Join(c.t.TempDir(), "backup"))
+
+	for _, step := range []struct{ command, want string }{
+		{"bucket create NAME-stock --linearizable", ""},
+		{"put apples 12 -b NAME-stock --if-none-match * --ttl 1h", ""},
+		{"get apples -b NAME-stock", "12"},
+
+		{"bucket create NAME-carts --policy merge --ttl 1h --ttl-scope document", ""},
+		{"merge alice -b NAME-carts --add coupons=X --inc visits=2", ""},
+		{"get alice -b NAME-carts", `"visits":2`},
+
+		{"bucket create NAME-orders --policy lww", ""},
+		{"bucket set NAME-orders --changes", ""},
+		{"index create by-status status -b NAME-orders", ""},
+		{`put order1 {"status":"paid"} -b NAME-orders`, ""},
+		{"keys -b NAME-orders --index by-status --eq paid", "order1"},
+		{"watch NAME-orders --since start --limit 1", "order1"},
+		{"export -b NAME-orders --format ndjson", "paid"},
+		{"explain order1 -b NAME-orders", "n3"},
+
+		{"backup DIR --bucket NAME-orders", ""},
+		{"restore DIR --bucket NAME-orders --as NAME-restored", ""},
+		{"delete order1 -b NAME-orders", ""},
+		{"get order1 -b NAME-restored", "paid"},
+
+		{"lock NAME -- echo locked", "locked"},
+		{"token create NAME --bucket NAME-orders --can read", ""},
+		{"token revoke NAME", ""},
+		{"settings set transfer_mibps=32", ""},
+		{"layout show", "n3"},
+		{"status", "n3"},
+	} {
+		command, program, _ := strings.Cut(placeholders.Replace(step.command), " -- ")
+		args := strings.Fields(fmt.Sprintf("%s --url %s --pinned -- %s", command, n.URL, program))
+		if out := c.run(binary, args...); !strings.Contains(out, step.want) {
+			c.t.Errorf("%s: henge %s printed no %q:\n%s", name, step.command, step.want, out)
+		}
+	}
+}
