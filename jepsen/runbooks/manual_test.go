@@ -2,7 +2,6 @@ package runbooks
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/ring"
 )
 
 const repositoryRoot = "../.."
@@ -34,8 +32,8 @@ var snippets = map[string]struct{ page, pattern string }{
 	"add secret":      {"security", `^henge secret add`},
 	"swap secrets":    {"security", `^henge secret promote`},
 	"remove secret":   {"security", `^henge secret prune /etc`},
-	"hold level":      {"upgrade", `set hold_level=LEVEL`},
-	"release level":   {"upgrade", `set hold_level=0`},
+	"hold level":      {"upgrade", `set hold_level=\d`},
+	"finalize":        {"upgrade", `^henge upgrade finalize`},
 	"back up":         {"backup-s3", `^henge backup s3://backups/shop`},
 	"verify backup":   {"backup", `^henge backup verify DIR$`},
 	"restore cluster": {"backup", `^henge restore DIR --tokens`},
@@ -54,7 +52,7 @@ var (
 	consoleLine = regexp.MustCompile(`(?m)^ *\$ ((?:.*\\\n)*.*)`)
 
 	// substitutions moves the example addresses into the subnet of package tap, and fills in the placeholders.
-	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop", "=LEVEL", fmt.Sprint("=", ring.MinLevel))
+	substitutions = strings.NewReplacer("10.0.0.", "10.99.0.", " DIR", " s3://backups/shop")
 )
 
 func readPage(t *testing.T, name string) string {

@@ -87,7 +87,6 @@ func (d *deployment) bootstrap() {
 }
 
 func (d *deployment) upgrade(binary string) {
-	d.operator.run(manual(d.t, "hold level"))
 	d.binary = binary
 	d.operator.install(binary)
 
@@ -97,12 +96,14 @@ func (d *deployment) upgrade(binary string) {
 		n.start("henge", manual(d.t, "bootstrap"))
 		d.awaitProbe(n, "/joinedz")
 	}
-	d.awaitStatus("the format level is held", func(s request.Status) bool {
-		isReported := s.HeldBack != "" || s.Level == ring.Level // not every release has a new level
-		return s.Level == ring.MinLevel && isReported
+	d.awaitStatus("a rollback is still possible", func(s request.Status) bool {
+		return s.Level == ring.MinLevel && time.Until(s.LevelRisesAt) > ring.RollbackPeriod-time.Hour
 	})
 
-	d.operator.run(manual(d.t, "release level"))
+	d.operator.run(manual(d.t, "hold level"))
+	d.awaitStatus("the format level is held", func(s request.Status) bool { return s.Level == ring.MinLevel && s.LevelRisesAt.IsZero() })
+
+	d.operator.run(manual(d.t, "finalize"))
 	d.awaitStatus("the format level is the current one", func(s request.Status) bool { return s.Level == ring.Level })
 	d.operator.run(manual(d.t, "back up"))
 }

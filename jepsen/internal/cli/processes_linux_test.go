@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
 	"github.com/hengedb/henge/jepsen/internal/report"
+	"github.com/hengedb/henge/jepsen/internal/trial"
 )
 
 func TestDoctor_ListsAllNemeses(t *testing.T) {
@@ -85,5 +87,27 @@ func TestRunCommand_RealProcesses(t *testing.T) {
 		t.Logf("skipped: %s", skipped)
 	} else if must.Get(evidence.Load(dir))(t).Events["fault "+string(nemesis.Links)] == 0 {
 		t.Error("no partition was injected, although none was skipped")
+	}
+}
+
+// The combined workload, with linearizable buckets, documents and feeds, is valid on a cluster with a secret while that is
+// upgraded from the previous release, partly rolled back, upgraded again and finalized.
+func TestRunCommand_UpgradeFromPreviousRelease(t *testing.T) {
+	must.SkipUnlessLong(t)
+	t.Setenv(privateMountsEnv, "1")
+	previous := must.Get(cluster.PreviousRelease.Build(t.Context(), t.TempDir()))(t)
+	dir := filepath.Join(t.TempDir(), "run")
+
+	// The last step of the upgrade begins after 31 seconds.
+	code, out, errs := runJepsen(t, "run", "--old", previous, "--secret", "--workload", "combined-linearizable",
+		"--nodes", "3", "--time", "40s", "--seed", "1", "--dir", dir)
+	if code != exitOK || !strings.Contains(out, "verdict: valid") {
+		t.Fatalf("code %d: %s%s", code, out, errs)
+	}
+	t.Log(out)
+
+	run := must.Get(evidence.Load(dir))(t)
+	if run.Events[trial.LevelRoseEvent] != 1 || run.Events["fault "+string(nemesis.Release)] != 5 {
+		t.Errorf("the upgrade has not ended under load: %v", run.Events)
 	}
 }

@@ -43,3 +43,16 @@ func TestDrills(t *testing.T) {
 		})
 	}
 }
+
+// No request fails while a cluster of the previous release is upgraded, rolled back, upgraded again and finalized.
+func TestUpgrade_FromPreviousRelease(t *testing.T) {
+	must.SkipUnlessLong(t)
+	var output strings.Builder
+	passed, err := Upgrade(t.Context(), Options{
+		Dir: t.TempDir(), Binary: cluster.Built(t), Old: cluster.PreviousRelease.Built(t), Phase: time.Second, Out: &output, Counted: true,
+	})
+	if err != nil || !passed {
+		t.Errorf("passed: %v, error %v", passed, err)
+	}
+	t.Logf("output:\n%s", &output)
+}

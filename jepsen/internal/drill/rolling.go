@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/api/client"
@@ -14,6 +15,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/workload"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -52,15 +54,15 @@ type restartStep struct {
 }
 
 // runRestartDrill starts a cluster and calls restartUnderLoad.
-func runRestartDrill(ctx context.Context, o Options, heading string, steps []restartStep, finalCheck func(*scenario, context.Context) error) (passed bool, err error) {
+func runRestartDrill(ctx context.Context, o Options, heading string, steps []restartStep, lastStep func(*scenario, context.Context) error) (passed bool, err error) {
 	o.requestTimeout = relaxedTimeout
 	return runScenario(ctx, o, func(s *scenario, ctx context.Context) error {
-		return s.restartUnderLoad(ctx, heading, steps, finalCheck)
+		return s.restartUnderLoad(ctx, heading, steps, lastStep)
 	})
 }
 
-// restartUnderLoad performs the restarts under load and checks the history. It then calls finalCheck.
-func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps []restartStep, finalCheck func(*scenario, context.Context) error) error {
+// restartUnderLoad performs the restarts and then lastStep under load, and checks the history.
+func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps []restartStep, lastStep func(*scenario, context.Context) error) error {
 	if _, err := s.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return err
 	}
@@ -83,6 +85,9 @@ func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps [
 			return err
 		}
 	}
+	if err := lastStep(s, ctx); err != nil {
+		return err
+	}
 	if err := s.runPhase(ctx, "after"); err != nil {
 		return err
 	}
@@ -91,7 +96,7 @@ func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps [
 	s.stopLoad()
 	s.loadWG.Wait()
 	s.checkRestarts(ctx, all)
-	return finalCheck(s, ctx)
+	return nil
 }
 
 // goClient is the node name recorded for requests sent through the cluster-aware Go client.
@@ -166,11 +171,11 @@ func (s *scenario) checkNoLostWrites(ctx context.Context, load workload.Options)
 	s.recordCheck(lost.Valid == checker.Valid, "no acknowledged write is lost: %v, of %d", lost, lost.Stats["acknowledged"])
 }
 
-// formatLevelTimeout is how long a fully upgraded cluster may take to raise its format level.
+// formatLevelTimeout is how long a node may take to adopt the format level of a finalized upgrade.
 const formatLevelTimeout = 30 * time.Second
 
-// Upgrade performs a rolling upgrade of three nodes from the previous release under load, rolling the first node back
-// once. No request may fail, no acknowledged write may be lost, and the cluster must raise its format level at the end.
+// Upgrade upgrades three nodes from the previous release under load, rolls them all back, upgrades them again and finalizes
+// the upgrade. No request may fail, no acknowledged write may be lost, and the format level must rise only at the end.
 func Upgrade(ctx context.Context, o Options) (passed bool, err error) {
 	if o.Old == "" {
 		return false, errors.New("the upgrade drill needs the binary of the previous release: set --old")
@@ -190,24 +195,33 @@ func Upgrade(ctx context.Context, o Options) (passed bool, err error) {
 
 	// The cluster starts on the previous release, and each step names the binary to restart with.
 	o.Binary = o.Old
-	up := ", running this version"
-	back := ", running the previous release"
-	steps := []restartStep{{0, this, up}, {0, o.Old, back}, {0, this, up}, {1, this, up}, {2, this, up}}
-	return runRestartDrill(ctx, o, "The nodes are upgraded one at a time, and the first is rolled back once:", steps, (*scenario).checkFormatLevel)
+	var forward, back []restartStep
+	for node := range clusterSize {
+		forward = append(forward, restartStep{node, this, ", running this version"})
+		back = append(back, restartStep{node, o.Old, ", running the previous release"})
+	}
+	const heading = "The nodes are upgraded one at a time, rolled back, and upgraded again:"
+	return runRestartDrill(ctx, o, heading, slices.Concat(forward, back, forward), (*scenario).finalizeUpgrade)
 }
 
-// checkFormatLevel checks that the cluster reaches this version's format level.
-func (s *scenario) checkFormatLevel(ctx context.Context) error {
-	level := 0
-	began := time.Now()
-	for level < ring.Level && time.Since(began) < formatLevelTimeout {
-		sleep(ctx, 100*time.Millisecond)
-		status, err := s.clients[0].Status(ctx)
+// finalizeUpgrade checks that the cluster reaches this version's format level on request, and not before.
+func (s *scenario) finalizeUpgrade(ctx context.Context) error {
+	status, err := s.clients[0].Status(ctx)
+	if err != nil {
+		return err
+	}
+	s.recordCheck(status.Level == ring.MinLevel, "the cluster waits at format level %d: it is at level %d", ring.MinLevel, status.Level)
+
+	// The node may not have seen the last restart yet.
+	for began := time.Now(); status.Level < ring.Level && time.Since(began) < formatLevelTimeout; sleep(ctx, 100*time.Millisecond) {
+		if err := s.clients[0].FinalizeUpgrade(ctx); err != nil && !errors.Is(err, request.ErrLevel) {
+			return err
+		}
+		status, err = s.clients[0].Status(ctx)
 		if err != nil {
 			return err
 		}
-		level = status.Level
 	}
-	s.recordCheck(level == ring.Level, "the cluster raises its format level to %d automatically: it is at level %d", ring.Level, level)
+	s.recordCheck(status.Level == ring.Level, "finalizing the upgrade raises the format level to %d: it is at level %d", ring.Level, status.Level)
 	return nil
 }

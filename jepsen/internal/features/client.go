@@ -2,6 +2,7 @@ package features
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
@@ -28,6 +29,7 @@ func (w *Workload) createClients() (err error) {
 	w.transport = &http.Transport{
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return w.cluster.Dial(ctx, address) },
 		MaxIdleConnsPerHost: w.Keys,
+		TLSClientConfig:     w.tlsConfig(""),
 	}
 
 	w.plainClients = make(map[Node]*client.Client)
@@ -60,5 +62,18 @@ func (w *Workload) newClient(name string, options client.Options) (*client.Clien
 		return r.Uint64()
 	}
 	options.HTTP = &http.Client{Transport: proxy{w}}
+	if w.Secret != nil {
+		options.TokenNow = w.adminToken
+	}
 	return client.New(options)
 }
+
+// tlsConfig returns nil if the cluster has no secret. An HTTP transport fills in an empty serverName.
+func (c *Config) tlsConfig(serverName string) *tls.Config {
+	if c.Secret == nil {
+		return nil
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: c.Secret.Roots(), ServerName: serverName}
+}
+
+func (c *Config) adminToken() string { return c.Secret.AdminToken(time.Now()) }

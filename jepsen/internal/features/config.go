@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/ring/secret"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -49,6 +50,8 @@ type Config struct {
 	IsRemote  bool          // a Process sends its requests over HTTP
 	DropAt    time.Duration // when the feature "bucket drops" acts, from the start of the load
 	CreateAt  time.Duration // likewise for "new bucket"
+
+	Secret *secret.Secret // if set, clients use TLS and an admin token
 
 	// Inspect returns the process of a simulated node and its store. The process is nil if the node is down or remote.
 	Inspect func(Node) (*henge.Node, *storage.Store)

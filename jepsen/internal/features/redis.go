@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -67,14 +69,14 @@ func (c *session) redis(args ...string) (reply []byte, err error) {
 func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, redisTimeout)
 	defer cancel()
-	conn, err := c.cluster.Dial(ctx, c.node.RedisAddr())
+	conn, password, err := c.dialRedis(ctx)
 	if err != nil {
 		return errNodeDown
 	}
 	defer conn.Close() //nolint:errcheck // the outcome is known by then
 
 	var pipeline []byte
-	for _, command := range append([][]string{{"AUTH", c.bucket, "x"}}, commands...) {
+	for _, command := range append([][]string{{"AUTH", c.bucket, password}}, commands...) {
 		pipeline = fmt.Appendf(pipeline, "*%d\r\n", len(command))
 		for _, arg := range command {
 			pipeline = fmt.Appendf(pipeline, "$%d\r\n%s\r\n", len(arg), arg)
@@ -92,6 +94,24 @@ func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) 
 		return cmp.Or(socketTimeout(err), fmt.Errorf("AUTH: %w", replyError(err.Error()))) // err says nothing about the outcome of the command
 	}
 	return read(replies)
+}
+
+// dialRedis connects to the session's node, and returns the password for AUTH.
+func (c *session) dialRedis(ctx context.Context) (conn net.Conn, password string, err error) {
+	conn, err = c.cluster.Dial(ctx, c.node.RedisAddr())
+	if err != nil || c.Secret == nil {
+		return conn, "x", err
+	}
+
+	host, _, err := net.SplitHostPort(c.node.RedisAddr())
+	if err != nil {
+		return nil, "", errors.Join(err, conn.Close())
+	}
+	secured := tls.Client(conn, c.tlsConfig(host))
+	if err := secured.HandshakeContext(ctx); err != nil {
+		return nil, "", errors.Join(err, conn.Close())
+	}
+	return secured, c.adminToken(), nil
 }
 
 // readReply reads a RESP2 reply, or only the length of an array. An error reply matches henge.ErrNotReady if it promises

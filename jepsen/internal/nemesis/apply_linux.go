@@ -14,10 +14,11 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// Apply executes each step of a fault plan at its scheduled time, calling onStep first, until the plan is complete or
-// the context named stop is done. A step in progress runs to completion unless ctx is done. Network faults and node
-// faults run as two concurrent sequences, so a slow step delays only the later steps of its own sequence.
-func (f *Field) Apply(ctx, stop context.Context, plan Plan, onStep func(Step)) error {
+// Apply executes each step of a fault plan at its scheduled time, until the plan is complete or the context named stop
+// is done. It calls onStep before a step, and the function that onStep returns after it. A step in progress runs to
+// completion unless ctx is done. Network faults and node faults run as two concurrent sequences, so a slow step delays
+// only the later steps of its own sequence.
+func (f *Field) Apply(ctx, stop context.Context, plan Plan, onStep func(Step) (onDone func())) error {
 	began := time.Now()
 	stop, cancel := context.WithCancel(stop)
 	defer cancel()
@@ -33,12 +34,13 @@ func (f *Field) Apply(ctx, stop context.Context, plan Plan, onStep func(Step)) e
 				if !sleep(stop, s.At-time.Since(began)) {
 					return // the run has ended, or the other fault-injecting goroutine has failed and will report its error
 				}
-				onStep(s)
+				onDone := onStep(s)
 				if err := f.Do(ctx, s); err != nil {
 					errs[i] = fmt.Errorf("%s: %w", s.Words, err)
 					cancel()
 					return
 				}
+				onDone()
 			}
 		})
 	}
@@ -61,6 +63,10 @@ func (f *Field) nodeByName(name string) (*cluster.Node, error) {
 func (f *Field) Do(ctx context.Context, s Step) error {
 	if s.isNetworkStep() {
 		return f.applyLinkStep(s)
+	}
+	if s.Do == Finalize {
+		_ = f.finalizeUpgrade(ctx) // a network fault can prevent it, so Recover tries again and reports the error
+		return nil
 	}
 
 	n, err := f.nodeByName(s.Node)
@@ -117,7 +123,7 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 		return f.replaceNode(ctx, n, s.With)
 	case Release:
 		return f.switchRelease(ctx, n, s.Old)
-	case Links, Heal:
+	case Links, Heal, Finalize:
 	}
 	return fmt.Errorf("unknown step kind %q", s.Do)
 }
@@ -191,8 +197,8 @@ func (f *Field) applyLimit(n *cluster.Node, g *cgroup, limit int, set func() err
 	return set()
 }
 
-// Recover heals all faults, restarts stopped members and upgrades any that still run the old release. It returns once
-// all members are ready and have had time to reconnect.
+// Recover heals all faults, restarts stopped members and completes an upgrade. It returns once all members are
+// ready and have had time to reconnect.
 func (f *Field) Recover(ctx context.Context) error {
 	if f.links != nil {
 		f.links.Heal()
@@ -211,7 +217,7 @@ func (f *Field) Recover(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := f.upgradeAll(ctx); err != nil {
+	if err := f.completeUpgrade(ctx); err != nil {
 		return err
 	}
 	sleep(ctx, reconnectDelay)
@@ -264,51 +270,4 @@ func setClockOffset(file string, offset time.Duration) error {
 		err = cerr
 	}
 	return err
-}
-
-// Releases sets the binaries of the previous release and of this version for an upgrade test, and records that all
-// current members run the previous release.
-func (f *Field) Releases(last, this string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.oldBinary = last
-	f.newBinary = this
-	for _, p := range f.nodes {
-		p.old = p.member
-	}
-}
-
-// switchRelease restarts n gracefully, with the previous release if old is set and with this version otherwise.
-func (f *Field) switchRelease(ctx context.Context, n *cluster.Node, old bool) error {
-	f.mu.Lock()
-	binary := f.newBinary
-	if old {
-		binary = f.oldBinary
-	}
-	f.stateLocked(n).old = old
-	f.mu.Unlock()
-	if n.Running() {
-		f.updateNode(n, func(p *nodeState) { p.up = false })
-		if err := n.Stop(ctx); err != nil {
-			return err
-		}
-	}
-	n.Use(binary)
-	return f.startNode(ctx, n)
-}
-
-// upgradeAll upgrades every member that still runs the previous release.
-func (f *Field) upgradeAll(ctx context.Context) error {
-	for _, n := range f.Members() {
-		f.mu.Lock()
-		old := f.stateLocked(n).old
-		f.mu.Unlock()
-		if !old {
-			continue
-		}
-		if err := f.switchRelease(ctx, n, false); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -102,6 +102,7 @@ type Field struct {
 	degraded      bool      // some link is lossy or too slow, so requests may time out
 	degradedUntil time.Time // when the links last stopped being lossy or too slow
 	lastStall     time.Time // when the host last failed to schedule processes on time
+	isFinalized   bool
 }
 
 // nodeState is the fault state of one node.

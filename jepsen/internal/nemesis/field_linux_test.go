@@ -81,11 +81,11 @@ func TestApply_FinishesStepInProgress(t *testing.T) {
 	defer end()
 	plan := Plan{{Do: Kill, Node: n.Name}, {Do: Start, Node: n.Name}, {Do: Kill, Node: n.Name}}
 	steps := 0
-	err := f.Apply(t.Context(), stop, plan, func(s Step) {
-		steps++
+	err := f.Apply(t.Context(), stop, plan, func(s Step) func() {
 		if s.Do == Start {
 			end()
 		}
+		return func() { steps++ }
 	})
 	if err != nil || steps != 2 || !n.Running() || !f.Serving(n) {
 		t.Errorf("error %v after %d steps, node serving: %v; want two completed steps", err, steps, f.Serving(n))

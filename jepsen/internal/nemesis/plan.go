@@ -32,7 +32,8 @@ const (
 	Clock    Kind = "clock"    // offset the wall clock by Offset
 	Swap     Kind = "swap"     // kill the node permanently and replace it with the node With
 
-	Release Kind = "release" // restart gracefully with this version, or with the previous release if Step.Old is set
+	Release  Kind = "release"  // restart gracefully with this version, or with the previous release if Step.Old is set
+	Finalize Kind = "finalize" // raise the format level, which ends an upgrade
 )
 
 // maxClockSkew is Henge's default limit on clock skew. A node whose clock is further off rejects writes.
@@ -80,7 +81,7 @@ func (p Plan) Check(nodes []string) error {
 
 		// A step names nodes in different fields, depending on its kind.
 		named := []string{s.Node}
-		if s.isNetworkStep() {
+		if s.isNetworkStep() || s.Do == Finalize {
 			named = nil
 		}
 		for _, e := range s.Edges {
@@ -101,7 +102,8 @@ func (p Plan) Check(nodes []string) error {
 // abilityByKind maps every step kind to the capability that it requires.
 var abilityByKind = map[Kind]Ability{
 	Links: Network, Heal: Network, Kill: Signals, Stop: Signals, Start: Signals, Pause: Signals, Resume: Signals, Swap: Signals, Release: Signals,
-	Power: LoopDisks, Fill: Mounts, Room: Mounts, Quota: CPUQuota, Throttle: DiskQuota, Clock: ClockFile,
+	Finalize: Signals,
+	Power:    LoopDisks, Fill: Mounts, Room: Mounts, Quota: CPUQuota, Throttle: DiskQuota, Clock: ClockFile,
 }
 
 // Write encodes the plan as indented JSON.
@@ -130,29 +132,24 @@ const (
 	upgradeDuration = 3 * time.Second
 )
 
-// Upgraded adds a rolling upgrade to p, for a cluster that starts on the previous release. Nodes are upgraded one at a
-// time between node faults, and the first one is also rolled back once. Field.Recover upgrades any node for which the
-// plan has no time.
+// Upgraded adds a rolling upgrade to p, for a cluster that starts on the previous release. Its steps lie between node
+// faults. All nodes are upgraded in turn, the first one is rolled back and upgraded again, and the format level is raised.
+// Field.Recover completes an upgrade for which the plan has no time.
 func (p Plan) Upgraded(nodes []string, length time.Duration) Plan {
-	// The first node is upgraded and rolled back, before all are upgraded in turn.
-	pending := []Step{{Node: nodes[0]}, {Node: nodes[0], Old: true}}
+	upgrade := func(node string) Step { return Step{Do: Release, Node: node, Words: node + " is upgraded"} }
+	var pending []Step
 	for _, n := range nodes {
-		pending = append(pending, Step{Node: n})
+		pending = append(pending, upgrade(n))
 	}
+	pending = append(pending,
+		Step{Do: Release, Node: nodes[0], Old: true, Words: nodes[0] + " is rolled back to the previous release"},
+		upgrade(nodes[0]),
+		Step{Do: Finalize, Words: "the upgrade is finalized"})
 
-	for _, at := range p.upgradeSlots(length) {
-		if len(pending) == 0 {
-			break
-		}
-		s := pending[0]
-		pending = pending[1:]
-		s.At = at
-		s.Do = Release
-		s.Words = s.Node + " is upgraded"
-		if s.Old {
-			s.Words = s.Node + " is rolled back to the previous release"
-		}
-		p = append(p, s)
+	slots := p.upgradeSlots(length)
+	for i := range min(len(slots), len(pending)) {
+		pending[i].At = slots[i]
+		p = append(p, pending[i])
 	}
 
 	slices.SortStableFunc(p, func(a, b Step) int { return cmp.Compare(a.At, b.At) })

@@ -154,10 +154,15 @@ func TestPlan_UpgradedBetweenFaults(t *testing.T) {
 		plan = plan.Upgraded(nodes, 5*time.Minute)
 		must.Do(t, plan.Check(nodes))
 		down, old := make(map[string]bool), map[string]bool{"n1": true, "n2": true, "n3": true}
-		back := 0
+		back, finalized := 0, 0
 		for _, s := range plan {
 			switch {
 			case s.isNetworkStep():
+			case s.Do == Finalize:
+				finalized++
+				if len(down) > 0 || back != 1 || old["n1"] || old["n2"] || old["n3"] {
+					t.Fatalf("seed %d: finalized at %v, with %v down and %v on the previous release", seed, s.At, down, old)
+				}
 			case s.Do == Release:
 				if len(down) > 0 || old[s.Node] == s.Old {
 					t.Fatalf("seed %d: %s at %v, with %v down", seed, s.Words, s.At, down)
@@ -171,8 +176,8 @@ func TestPlan_UpgradedBetweenFaults(t *testing.T) {
 				down[s.Node] = true
 			}
 		}
-		if back != 1 || old["n1"] || old["n2"] || old["n3"] {
-			t.Fatalf("seed %d: %d rollbacks, want 1; nodes on the previous release: %v", seed, back, old)
+		if back != 1 || finalized != 1 {
+			t.Fatalf("seed %d: %d rollbacks and %d steps that finalize, want one of each", seed, back, finalized)
 		}
 	}
 }

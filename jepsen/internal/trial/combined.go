@@ -60,12 +60,11 @@ func (o *Options) featureConfig() features.Config {
 
 // prepareFeatures creates the workload and its buckets.
 func (t *testRun) prepareFeatures(ctx context.Context) (err error) {
-	if level := t.checkFormatLevel(ctx); level.Valid != checker.Valid {
-		return fmt.Errorf("wait for the format level: %v", level)
-	}
+	config := t.opts.featureConfig()
+	config.Secret = t.testbed.cluster.Secret()
 
 	recorder := &model.Recorder{Opened: t.world.Began}
-	t.features, err = features.New(ctx, t.opts.featureConfig(), featureCluster{t}, recorder, t.world.Logger)
+	t.features, err = features.New(ctx, config, featureCluster{t}, recorder, t.world.Logger)
 	if err != nil {
 		return err
 	}
@@ -86,7 +85,7 @@ func (t *testRun) finishFeatures(ctx context.Context, members []workload.Node) (
 
 // modelKinds maps the faults of package nemesis to the model's, where their names differ.
 var modelKinds = map[nemesis.Kind][]string{
-	nemesis.Links: {"split"}, nemesis.Stop: {"kill"}, nemesis.Fill: {"full"},
+	nemesis.Links: {"split"}, nemesis.Stop: {"kill"}, nemesis.Release: {"kill"}, nemesis.Fill: {"full"},
 	nemesis.Pause: {"stall"}, nemesis.Quota: {"stall"}, nemesis.Throttle: {"stall", "slowdisk"},
 }
 

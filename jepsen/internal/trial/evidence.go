@@ -4,6 +4,7 @@ package trial
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +19,15 @@ import (
 	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
 )
 
-// executedStep is a nemesis step with the time at which it actually started.
+// executedStep is a nemesis step with the times at which it actually started and ended.
 type executedStep struct {
 	nemesis.Step
-	at time.Duration
+	at      time.Duration
+	endedAt time.Duration // zero if the step has failed
 }
 
 // buildEvidence runs the history checkers, and combines their results with the given checks of the cluster's final
@@ -59,6 +62,9 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 	}
 	if t.features != nil {
 		t.checkFeatures(&r)
+	}
+	if t.opts.Old != "" {
+		r.Report = model.MergeResults(r.Report, "", checkLevelErrors(r.History, t.calls))
 	}
 
 	for _, f := range t.host {
@@ -115,8 +121,8 @@ var faultsEndedBy = map[nemesis.Kind][]nemesis.Kind{
 	nemesis.Clock:    {nemesis.Clock},
 }
 
-// faultIntervals pairs each step that starts a fault with the step that ends it. Faults without such a step, including
-// node replacements, last until the given end time.
+// faultIntervals pairs each step that starts a fault with the step that ends it. A restart with another release lasts
+// as long as its own step. Other faults without such a step, including node replacements, last until the given end time.
 func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fault) {
 	active := make(map[string]int) // maps the kind and node of each active fault to its index in the result
 	for _, s := range steps {
@@ -129,7 +135,7 @@ func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fa
 				ended = true
 			}
 		}
-		startsNoFault := slices.Contains([]nemesis.Kind{nemesis.Heal, nemesis.Start, nemesis.Resume, nemesis.Room}, s.Do)
+		startsNoFault := slices.Contains([]nemesis.Kind{nemesis.Heal, nemesis.Start, nemesis.Resume, nemesis.Room, nemesis.Finalize}, s.Do)
 		if ended || startsNoFault {
 			continue
 		}
@@ -139,6 +145,9 @@ func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fa
 			f.Nodes = []string{s.Node}
 		}
 		switch s.Do { // the other kinds leave the node running
+		case nemesis.Release:
+			f.Down = true
+			f.To = cmp.Or(s.endedAt, end)
 		case nemesis.Kill, nemesis.Stop, nemesis.Power, nemesis.Swap:
 			f.Down = true
 		}

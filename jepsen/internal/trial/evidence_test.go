@@ -15,7 +15,7 @@ import (
 
 func TestFaultIntervals_PairsSteps(t *testing.T) {
 	step := func(at time.Duration, do nemesis.Kind, node, description string) executedStep {
-		return executedStep{nemesis.Step{Do: do, Node: node, Words: description}, at}
+		return executedStep{Step: nemesis.Step{Do: do, Node: node, Words: description}, at: at, endedAt: at + 1}
 	}
 	got := faultIntervals([]executedStep{
 		step(1, nemesis.Kill, "n1", "n1 dies"),
@@ -27,6 +27,8 @@ func TestFaultIntervals_PairsSteps(t *testing.T) {
 		step(7, nemesis.Swap, "n3", "n6 for n3"),
 		step(8, nemesis.Pause, "n4", "n4 is paused"),
 		step(9, nemesis.Resume, "n5", "resumes a node that was not paused"),
+		step(10, nemesis.Release, "n1", "n1 is upgraded"),
+		step(12, nemesis.Finalize, "", "the upgrade is finalized"),
 	}, 20)
 	want := []evidence.Fault{
 		{Kind: "kill", Text: "n1 dies", Nodes: []string{"n1"}, From: 1, To: 3, Down: true},
@@ -34,6 +36,7 @@ func TestFaultIntervals_PairsSteps(t *testing.T) {
 		{Kind: "clock", Text: "off", Nodes: []string{"n2"}, From: 5, To: 6},
 		{Kind: "swap", Text: "n6 for n3", Nodes: []string{"n3"}, From: 7, To: 20, Down: true},
 		{Kind: "pause", Text: "n4 is paused", Nodes: []string{"n4"}, From: 8, To: 20},
+		{Kind: "release", Text: "n1 is upgraded", Nodes: []string{"n1"}, From: 10, To: 11, Down: true},
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)

@@ -16,6 +16,7 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -50,10 +51,10 @@ func (t *testRun) detectStalls(ctx context.Context) {
 	}
 }
 
-// formatLevelTimeout is how long a fully upgraded cluster may take to raise its format level.
+// formatLevelTimeout is how long a member may take to adopt the format level of a finalized upgrade.
 const formatLevelTimeout = 30 * time.Second
 
-// checkFormatLevel checks that every member of an upgraded cluster reaches this version's format level.
+// checkFormatLevel checks that every member of a finalized upgrade reaches this version's format level.
 func (t *testRun) checkFormatLevel(ctx context.Context) checker.Result {
 	r := checker.Result{Checker: "level", Valid: checker.Valid, Stats: map[string]int{}}
 	for _, n := range t.testbed.field.Members() {
@@ -73,6 +74,29 @@ func awaitFormatLevel(ctx context.Context, n *cluster.Node) (s request.Status, e
 		s, err = n.Status(ctx)
 	}
 	return s, err
+}
+
+// checkLevelErrors checks that no request was rejected because of the format level. The other checkers accept a failed
+// request, but whatever worked in the previous release must keep working until the level has risen.
+func checkLevelErrors(h history.History, calls []*model.Call) checker.Result {
+	r := checker.Result{Checker: "level", Valid: checker.Valid, Stats: map[string]int{}}
+	code := request.CodeOf(request.ErrLevel)
+	for _, op := range h {
+		if op.Err == code {
+			text := fmt.Sprintf("%s rejected a %s because of the format level", op.Node, op.F)
+			r.Anomalies = append(r.Anomalies, checker.Anomaly{Bucket: op.Bucket, Key: op.Key, Text: text, Ops: []int{op.Index}})
+		}
+	}
+	for _, call := range calls {
+		if call.Code == code {
+			r.Anomalies = append(r.Anomalies, checker.Anomaly{Text: "a call was rejected because of the format level: " + call.Detail})
+		}
+	}
+
+	if len(r.Anomalies) > 0 {
+		r.Valid = checker.Invalid
+	}
+	return r
 }
 
 // waitForHints waits up to drainTimeout for all hints to be delivered, and returns the final hint count of each member.

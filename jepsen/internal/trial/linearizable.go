@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
 )
 
@@ -21,9 +20,6 @@ func (t *testRun) prepareLinearizable(ctx context.Context, plan nemesis.Plan) er
 	}
 	t.load.ClockError = 2*maxOffset + time.Second
 
-	if level := t.checkFormatLevel(ctx); level.Valid != checker.Valid {
-		return fmt.Errorf("wait for the format level of linearizable buckets: %v", level)
-	}
 	if _, err := t.testbed.remotes[0].client.CreateBucket(ctx, t.load.Bucket, client.BucketChange{Linearizable: new(true)}); err != nil {
 		return fmt.Errorf("create the linearizable bucket: %w", err)
 	}

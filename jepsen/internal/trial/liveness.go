@@ -29,23 +29,8 @@ const (
 	viewSampleInterval = 50 * time.Millisecond
 )
 
-// prepareCallers creates the callers' buckets, unless the nodes run an older release, which does not promise liveness.
-func (t *testRun) prepareCallers(ctx context.Context) error {
-	status, err := awaitFormatLevel(ctx, t.testbed.remotes[0].node)
-	if err != nil || status.Level < ring.Level {
-		return err
-	}
-
-	t.hasCallers = true
-	return callers.CreateBuckets(ctx, t.testbed.remotes[0].client)
-}
-
 // runCallers sends calls to single nodes and through a client that knows all, until load is done.
 func (t *testRun) runCallers(ctx, load context.Context) error {
-	if !t.hasCallers {
-		return nil
-	}
-
 	transport := t.testbed.remotes[0].node.Transport()
 	transport.DialContext = t.dial
 	defer transport.CloseIdleConnections()
@@ -140,7 +125,7 @@ func (t *testRun) availabilityModel(faults []evidence.Fault) *model.Model {
 			i := slices.IndexFunc(t.steps, func(s executedStep) bool { return s.at == f.From })
 			options.Faults = append(options.Faults, describeLinks(f, t.steps[i].Step)...)
 			continue
-		case kind == nemesis.Swap, kind == nemesis.Release: // no step ends them, but the views show when nodes return
+		case kind == nemesis.Swap: // no step ends it, but the views show when the spare serves
 			f.Kind = string(nemesis.Kill)
 			f.To = f.From + stepDuration
 		case kind == nemesis.Quota, kind == nemesis.Throttle: // the node is slow, but not silent

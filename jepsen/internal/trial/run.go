@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/jepsen/internal/callers"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
@@ -28,6 +29,9 @@ import (
 // that has at least this many nodes.
 const quorumSize = 2
 
+// LevelRoseEvent is counted in a run whose upgrade was finalized under load, and not only afterwards.
+const LevelRoseEvent = "the format level rose under load"
+
 // testRun is the state of a run in progress.
 type testRun struct {
 	opts     Options
@@ -38,7 +42,6 @@ type testRun struct {
 	features *features.Workload // nil unless Options.isCombined
 
 	// Each of these has one writer, and is read after the run.
-	hasCallers bool
 	calls      []*model.Call
 	callLog    bytes.Buffer
 	views      []*model.View
@@ -104,10 +107,8 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 		}
 	}
 
-	if o.Old == "" {
-		if err := t.prepareCallers(ctx); err != nil {
-			return evidence.Run{}, err
-		}
+	if err := callers.CreateBuckets(ctx, t.testbed.remotes[0].client); err != nil {
+		return evidence.Run{}, err
 	}
 
 	t.world = t.newWorld()
@@ -199,7 +200,7 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 }
 
 // recordFault adds a nemesis step to the history and reports it as progress, just before the step is applied.
-func (t *testRun) recordFault(s nemesis.Step) {
+func (t *testRun) recordFault(s nemesis.Step) (onDone func()) {
 	// Requests are short, so a fault would otherwise rarely find one in flight.
 	if t.features != nil {
 		r := draw.NewRand(t.opts.Seed, fmt.Sprint("burst at ", s.At))
@@ -214,9 +215,16 @@ func (t *testRun) recordFault(s nemesis.Step) {
 	t.world.History.Add(history.Op{Process: history.NoProcess, Type: history.Info, F: history.Fault, Value: s.Words, T: t.world.Now()})
 	t.world.Saw("fault "+string(s.Do), 1)
 	t.mu.Lock()
-	t.steps = append(t.steps, executedStep{s, t.world.Now()})
+	index := len(t.steps)
+	t.steps = append(t.steps, executedStep{Step: s, at: t.world.Now()})
 	t.mu.Unlock()
 	t.reportProgress(s.Words)
+
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.steps[index].endedAt = t.world.Now()
+	}
 }
 
 // recoverAndCheck heals all faults, waits for convergence and performs the final reads. It then checks the state of the
@@ -225,6 +233,9 @@ func (t *testRun) recoverAndCheck(ctx context.Context) (checker.Report, error) {
 	t.startPhase("recover")
 	// Recover restarts the nodes that have exited, so they must be listed first.
 	exits := t.unexpectedExits()
+	if t.testbed.field.IsFinalized() {
+		t.world.Saw(LevelRoseEvent, 1)
+	}
 	if err := t.testbed.field.Recover(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
