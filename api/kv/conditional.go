@@ -31,14 +31,23 @@ func CompareAndSwap(ctx context.Context, b Bucket, key, etag string, value []byt
 // with which both sides of a network partition could succeed, and IfMatch and IfNoneMatch, which it sets itself. A W
 // below a majority, or Unsynced, weakens the guarantee as the bucket's settings do.
 func CompareAndSwapWith(ctx context.Context, b Bucket, key, etag string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	o, err := swapOptions(key, etag, o)
+	if err != nil {
+		return request.Receipt{}, err
+	}
+	return Put(ctx, b, key, value, o)
+}
+
+// swapOptions returns o with the condition of a compare-and-swap.
+func swapOptions(key, etag string, o request.WriteOptions) (request.WriteOptions, error) {
 	hasCondition := o.IfMatch != "" || o.IfNoneMatch != ""
 	if hasCondition || o.Context != "" || o.Strict == request.Off {
-		return request.Receipt{}, fmt.Errorf("put %q: %w: a create or compare-and-swap accepts no IfMatch, IfNoneMatch, Context or Strict: Off", key, request.ErrBadParam)
+		return o, fmt.Errorf("put %q: %w: a create or compare-and-swap accepts no IfMatch, IfNoneMatch, Context or Strict: Off", key, request.ErrBadParam)
 	}
 
 	o.IfMatch = etag
 	if etag == "" {
 		o.IfNoneMatch = "*"
 	}
-	return Put(ctx, b, key, value, o)
+	return o, nil
 }
