@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -105,4 +106,35 @@ func TestBucketSettings_Change(t *testing.T) {
 	must.Get(c.CreateBucket(t.Context(), "b", client.BucketSettings{}.Change()))(t)
 	_, err := c.CreateBucket(t.Context(), "b", client.BucketSettings{TTL: client.NoTTL}.Change())
 	wantError(t, err, client.ErrBucketExists)
+}
+
+// A condition that cannot be an ETag fails its write, instead of holding for every value.
+func TestIfNoneMatch_RejectsWhatIsNoETag(t *testing.T) {
+	node, c := startNodeAndClient(t)
+	must.Get(node.CreateBucket(t.Context(), "documents", henge.BucketSettings{Policy: henge.PolicyMerge}.Change()))(t)
+	for _, b := range []interface {
+		kv.Bucket
+		MergeWith(context.Context, string, henge.WriteOptions, ...henge.Edit) (henge.Receipt, error)
+		Batch(context.Context, []henge.Item, henge.BatchOptions) []henge.BatchResult
+	}{node.Bucket("documents"), c.Bucket("documents")} {
+		ctx := t.Context()
+		replaced := must.Get(kv.Put(ctx, b, "k", []byte(`{"n":0}`), henge.WriteOptions{}))(t).ETag
+		current := must.Get(kv.Put(ctx, b, "k", []byte(`{"n":1}`), henge.WriteOptions{}))(t).ETag
+
+		for _, tag := range []string{"true", "notes.txt", "cafe", `"` + current + `"`} {
+			o := henge.WriteOptions{IfNoneMatch: tag}
+			_, putErr := b.Put(ctx, "k", []byte(`{}`), o)
+			_, deleteErr := b.Delete(ctx, "k", o)
+			_, mergeErr := b.MergeWith(ctx, "k", o, henge.Inc("n", 1))
+			results := b.Batch(ctx, []henge.Item{{Delete: "k", Write: o}, {Get: "k"}}, henge.BatchOptions{})
+			for _, err := range []error{putErr, deleteErr, mergeErr, results[0].Err} {
+				wantError(t, err, henge.ErrBadValue)
+			}
+			if got := string(results[1].Value.Latest()); got != `{"n":1}` {
+				t.Fatalf("after writes with the condition %s, the value is %s: %v", tag, got, results[1].Err)
+			}
+		}
+
+		must.Get(kv.Put(ctx, b, "k", []byte(`{"n":2}`), henge.WriteOptions{IfNoneMatch: replaced}))(t)
+	}
 }

@@ -136,7 +136,7 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 	if b.Put != nil && b.Update == nil && (b.Value == nil) == (b.Base64 == nil) {
 		return i, fmt.Errorf(`%w: a put needs exactly one of value and base64; use "" for an empty value, or delete the key`, request.ErrBadValue)
 	}
-	return i, errors.Join(i.Check(), request.CheckWrite(*opts), request.CheckExpiry(*opts))
+	return i, errors.Join(i.Check(), request.CheckWrite(*opts), CheckIfNoneMatch(opts.IfNoneMatch), request.CheckExpiry(*opts))
 }
 
 // boundedMeta rejects metadata that no escaping can explain, before a map with a million names is built from it.

@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -57,6 +58,21 @@ const (
 
 // Quote converts a bare ETag, as package request uses it, to an HTTP entity tag.
 func Quote(tag string) string { return `"` + tag + `"` }
+
+// etagPattern matches all ETags of values, and leaves room for new forms.
+var etagPattern = regexp.MustCompile(`^[0-9a-f]{16}[0-9a-z-]*$`)
+
+// CheckIfNoneMatch rejects a condition that is neither * nor a bare ETag, such as "true" or a file name to which a shell has
+// expanded *. No value has such a tag, so the write would be unconditional. In IfMatch, it fails the write anyway.
+//
+// The header If-None-Match is not checked in this way, because RFC 9110 allows any tag in quotes.
+func CheckIfNoneMatch(tag string) error {
+	if tag == "" || tag == "*" || etagPattern.MatchString(tag) {
+		return nil
+	}
+	return fmt.Errorf(`%w: the if-none-match condition %.40q is not an ETag; pass "*", which a shell needs in quotes, to require that the key is absent`,
+		request.ErrBadValue, tag)
+}
 
 // Unquote is the inverse of Quote. If tag is not a strong entity tag, ok is false.
 func Unquote(tag string) (inner string, ok bool) {

@@ -121,6 +121,19 @@ func TestPut_RejectsEmptyCondition(t *testing.T) {
 	}
 }
 
+// A boolean, or a file name to which the shell has expanded *, does not make a put unconditional.
+func TestPut_RejectsMistypedCondition(t *testing.T) {
+	s := startNode(t)
+	s.run(exit.OK, "put", "k", "v")
+	for _, tag := range []string{"true", "notes.txt", "1"} {
+		wantContains(t, tag, s.run(exit.Usage, "put", "k", "w", "--if-none-match", tag).err, "is not an ETag")
+		s.run(exit.Conflict, "put", "k", "w", "--if-match", tag)
+	}
+	if got := s.run(exit.OK, "get", "k").out; got != "v" {
+		t.Errorf("k changed to %q", got)
+	}
+}
+
 // Conditions accept an ETag in quotes, as the HTTP header has it.
 func TestPut_QuotedETag(t *testing.T) {
 	s := startNode(t)

@@ -49,9 +49,10 @@ func get(c *session) {
 
 func putBlindly(c *session) { _, _ = c.Put(c.ctx, c.key, c.newValue(), c.drawExpiry()) }
 
-// putIfUnmodified sends If-Unmodified-Since, which only HTTP has. The model treats it as a put that may be rejected.
-func putIfUnmodified(c *session) {
-	c.proxy.header = http.Header{"If-Unmodified-Since": {time.Now().Add(draw.Between(c.r, -time.Second, 2*time.Second)).UTC().Format(http.TimeFormat)}}
+// putWithDerivedCondition sends a list of ETags, which only HTTP has, so that the node derives the put's condition from a
+// read. The model treats it as a put that may be rejected.
+func putWithDerivedCondition(c *session) {
+	c.proxy.header = http.Header{"If-None-Match": {`"a", "b"`}}
 	putBlindly(c)
 }
 
@@ -83,7 +84,7 @@ func deleteKey(c *session) {
 
 func writeConditionally(c *session) {
 	if c.proxy != nil && c.isLinearizable(c.bucket) && c.r.IntN(2) == 0 {
-		putIfUnmodified(c)
+		putWithDerivedCondition(c)
 		return
 	}
 

@@ -42,7 +42,7 @@ func (c *session) race(condition henge.WriteOptions) {
 			racer.pause(delay)
 			if condition.IfMatch != "" && c.proxy != nil && c.isLinearizable(c.bucket) {
 				racer.route, racer.proxy = c.route, new(*c.proxy)
-				putIfUnmodified(racer)
+				putWithDerivedCondition(racer)
 				return
 			}
 			if condition.IfMatch != "" && racer.r.IntN(5) == 0 {
