@@ -74,10 +74,42 @@ test('types that JSON would empty are rejected at any depth', async ({ name: key
   assert.deepEqual(await bucket.get(key), ['1970-01-01T00:00:00.000Z', { a: 1 }, {}, {}])
 })
 
-test('lossy numbers warn', async t => {
-  await assertWarns(t, /NaN/, () => bucket.put(t.name, { n: NaN }))
-  await assertWarns(t, /invalid Date/, () => bucket.put(t.name, { n: new Date(NaN) }))
-  assert.deepEqual(await bucket.get(t.name), { n: null })
+test('numbers and dates that JSON would destroy are rejected', async ({ name: key }) => {
+  await bucket.put(key, { n: Number.MAX_SAFE_INTEGER, large: 1e21 })
+  for (const n of [NaN, -Infinity, new Date(NaN), 2 ** 53, -(2 ** 60)]) {
+    await assert.rejects(bucket.put(key, { n }), { name: 'RangeError', message: /"n"/ })
+    await assert.rejects(bucket.update(key, () => [n]), RangeError)
+    await assert.rejects(bucket.batch([{ put: key, value: n }]), RangeError)
+    await assert.rejects(documents.patch(key, { inc: { n } }), RangeError)
+  }
+  assert.deepEqual([await bucket.get(key), await documents.get(key)], [{ n: Number.MAX_SAFE_INTEGER, large: 1e21 }, null])
+})
+
+test('a condition that cannot be an ETag is rejected', async ({ name: key }) => {
+  const replaced = await bucket.put(key, 'first')
+  const receipt = await bucket.put(key, 'second')
+  for (const options of [{ ifMatch: true }, ...[true, 1, 'true', receipt, `"${receipt.etag}"`].map(ifNoneMatch => ({ ifNoneMatch }))]) {
+    await assert.rejects(bucket.put(key, 'third', options), { name: 'TypeError', message: /not an ETag/ })
+    await assert.rejects(bucket.batch([{ delete: key, ...options }]), TypeError)
+  }
+  await assert.rejects(bucket.put(key, 'third', { ifNoneMatch: receipt.etag }), { code: 'precondition_failed' })
+  assert.equal(await bucket.get(key), 'second')
+  await bucket.put(key, 'third', { ifNoneMatch: replaced.etag })
+})
+
+test('an update keeps a kind of JSON, such as a Redis hash', async ({ name: key }) => {
+  const hash = 'application/vnd.henge.hash+json'
+  for (const [contentType, want] of [[hash, hash], ['text/plain', 'application/json']]) {
+    await bucket.put(key, { name: 'Ann' }, { contentType })
+    await Promise.all(['a', 'b', 'c'].map(field => bucket.update(key, value => ({ ...value, [field]: '1' }))))
+    assert.equal((await bucket.read(key)).siblings[0].contentType, want)
+  }
+})
+
+test('a client uses a fetch that is installed after it was created, as by Next.js', async t => {
+  const { mock } = t.mock.method(globalThis, 'fetch')
+  await bucket.get(t.name)
+  assert.ok(mock.calls.some(call => call.arguments[0].includes('/keys/')))
 })
 
 test('text and bytes', async () => {

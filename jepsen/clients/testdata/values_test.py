@@ -29,9 +29,33 @@ class ValuesTest(unittest.TestCase):
 
     def test_update_that_only_returns_none(self) -> None:
         bucket.put(self.id(), ["milk"])
-        with self.assertWarnsRegex(RuntimeWarning, "returned None") as caught:
-            bucket.update(self.id(), lambda _: None)
-        self.assertEqual((caught.filename, raw.get(self.id())), (__file__, b"null"))
+        self.assertRaisesRegex(TypeError, "returned None", bucket.update, self.id(), lambda _: None)
+        self.assertEqual(bucket.get(self.id()), ["milk"])
+
+    def test_condition_that_cannot_be_an_etag(self) -> None:
+        key = self.id()
+        replaced = bucket.put(key, "first")
+        receipt = bucket.put(key, "second")
+        mistakes: Any = [
+            (TypeError, {"if_match": True}),
+            (TypeError, {"if_none_match": True}),
+            (TypeError, {"if_none_match": receipt}),
+            (ValueError, {"if_none_match": "true"}),
+            (ValueError, {"if_none_match": f'"{receipt.etag}"'}),
+        ]
+        for error, options in mistakes:
+            self.assertRaisesRegex(error, "not an ETag", bucket.put, key, "third", **options)
+            self.assertRaisesRegex(error, "not an ETag", bucket.batch, [{"delete": key, **options}])
+        self.assertRaises(HengeError, bucket.put, key, "third", if_none_match=receipt.etag)
+        self.assertEqual(bucket.get(key), "second")
+        bucket.put(key, "third", if_none_match=replaced.etag)
+
+    def test_update_keeps_kind_of_json(self) -> None:
+        redis_hash = "application/vnd.henge.hash+json"
+        for stored, want in [(redis_hash, redis_hash), ("text/plain", "application/json")]:
+            bucket.put(self.id(), {"name": "Ann"}, content_type=stored)
+            bucket.update(self.id(), lambda user: {**user, "city": "Oslo"})
+            self.assertEqual(bucket.read(self.id()).siblings[0].content_type, want)
 
     def test_entries_keep_edits(self) -> None:
         key = self.id()
@@ -59,7 +83,9 @@ class ValuesTest(unittest.TestCase):
             self.assertEqual(bucket.update(self.id(), lambda _: [2.5]), [2.5])
 
     def test_nan_warns(self) -> None:
-        self.assertWarnsRegex(RuntimeWarning, "NaN", bucket.put, self.id(), {"t": float("nan")})
+        with self.assertWarnsRegex(RuntimeWarning, "NaN") as caught:
+            bucket.put(self.id(), {"t": float("nan")})
+        self.assertEqual(caught.filename, __file__)
         self.assertWarnsRegex(RuntimeWarning, "Infinity", bucket.batch, [{"put": self.id(), "value": [float("inf")]}])
         self.assertEqual(bucket.get(self.id()), [float("inf")])
 

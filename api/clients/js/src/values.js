@@ -1,6 +1,6 @@
 // Conversion between values and stored bytes, which rejects what JSON would silently change.
 
-import { typeName, warn } from './options.js'
+import { typeName } from './options.js'
 
 /** @import { Key } from './types.js' */
 
@@ -50,16 +50,17 @@ export function encodeJSON(value) {
  * @param {any} member
  */
 function checkMember(name, member) {
+  const place = () => name ? `the member "${name}"` : 'the value'
   if (typeof member === 'number') {
-    if (!Number.isFinite(member)) warn(`${member} is stored as null, because JSON cannot represent it`)
-    const isLongInteger = isUnsafeInteger(member) && /^-?\d+$/.test(String(member))
-    if (isLongInteger) warn('an integer above 2^53 may have been rounded; store it as a string')
+    if (!Number.isFinite(member)) throw new RangeError(`${place()} is ${member}, which JSON cannot represent; store null or a string`)
+    if (isUnsafeInteger(member) && /^-?\d+$/.test(String(member))) {
+      throw new RangeError(`${place()} is an integer above 2^53, which may have been rounded; store it as a string, or use the bucket option raw`)
+    }
   } else if (member === null) {
-    if (typeName(this[name]) === 'Date') warn('an invalid Date is stored as null')
+    if (typeName(this[name]) === 'Date') throw new RangeError(`${place()} is an invalid Date, which JSON cannot represent`)
   } else if (typeof member === 'object' && losesContents(member)) {
-    const place = name ? `the member "${name}"` : 'the value'
     const remedy = member.then ? 'await it' : 'convert it to an array, a string or a plain object'
-    throw new TypeError(`${place} has the type ${typeName(member)}, which JSON cannot represent; ${remedy}`)
+    throw new TypeError(`${place()} has the type ${typeName(member)}, which JSON cannot represent; ${remedy}`)
   }
   return member
 }

@@ -17,7 +17,7 @@ from ._steps import Resolve, wait_for
 from ._types import DELETE, UNCHANGED, Entry, Key
 from ._update_group import Member, Proposal, UpdateGroup
 from ._update_queue import Group, Place
-from ._values import JSON_TYPE, encode_value, restore_numbers, warn
+from ._values import JSON_TYPE, encode_value, restore_numbers
 
 # This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
 MAX_ATTEMPTS = 1000
@@ -132,12 +132,11 @@ class Update:
         """Call the function with a value of its own, and encode the result before another task can edit it."""
         entry = replace(member.entry, key=self._key, _resolve=self._requests.decoder)
         try:
-            before = describe_state(entry.value)
             value = self._change(entry.value)
             if inspect.isawaitable(value):
                 value = await Resolve(value)
             if value is None:
-                check_unedited(entry, before)
+                raise TypeError(f"update {self._key!r}: the function returned None; want a value, UNCHANGED or DELETE")
             member.proposal = self._encode(entry, value, read_error)
         except Exception as error:
             member.proposal = Proposal(error=error)
@@ -160,15 +159,3 @@ class Update:
     def _closed_error(self, outcome: str) -> HengeError:
         detail = f"update in bucket {self._requests.name}: the client was closed"
         return HengeError({"code": "closed", "detail": detail, "outcome": outcome})
-
-
-def check_unedited(entry: Entry, before: str) -> None:
-    """Reject a result of None if the function has edited its argument and forgotten to return it."""
-    if describe_state(entry.value) != before:
-        raise TypeError(f"update {entry.key!r}: the function changed its argument but returned None; return the value")
-    warn("the function of an update returned None, which is stored as null; return a value, UNCHANGED or DELETE")
-
-
-def describe_state(value: Any) -> str:
-    # A merge function can return objects that cannot be copied or compared, but all have a repr.
-    return "" if isinstance(value, bytes | str) else repr((value, getattr(value, "__dict__", None)))

@@ -36,7 +36,10 @@ def encode_value(value: Any, *, raw: bool) -> tuple[bytes, str]:
 def encode_json(value: Any) -> bytes:
     # The encoder has no hooks for names or floats, so we check its output.
     text = json.dumps(value)
-    json.loads(text, object_pairs_hook=check_names, parse_constant=warn_of_constant)
+    constants: list[str] = []
+    json.loads(text, object_pairs_hook=check_names, parse_constant=constants.append)
+    if constants:
+        warn(f"{constants[0]} is not valid JSON, so other languages cannot read this value; store None or a string")
     return text.encode()
 
 
@@ -44,10 +47,6 @@ def check_names(pairs: list[tuple[str, Any]]) -> None:
     if len(dict(pairs)) < len(pairs):
         [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise ValueError(f"two keys of a dict both become {name!r} in JSON; use only strings as keys")
-
-
-def warn_of_constant(name: str) -> None:
-    warn(f"{name} is not valid JSON, so clients in other languages cannot read this value; store None or a string")
 
 
 def decode_json(key: str | bytes, data: bytes) -> Any:
