@@ -33,6 +33,11 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 		return opts, conds, err
 	}
 
+	opts.OneWinner, err = parseOneWinner(&c.r.Header)
+	if err != nil {
+		return opts, conds, err
+	}
+
 	opts.RetryAge, err = parseRetryAge(&c.r.Header)
 	if err != nil {
 		return opts, conds, err
@@ -188,6 +193,18 @@ func parseExpiryCondition(h *inbound.Header) (*time.Time, error) {
 		err = request.CheckWrite(request.WriteOptions{IfMatch: h.Get(ifMatch), IfExpires: at})
 	}
 	return at, problem.Field(wire.IfExpiresAt, err)
+}
+
+// parseOneWinner parses One-Winner. It rejects a value that it does not know, because ignoring one would allow two winners.
+func parseOneWinner(h *inbound.Header) (bool, error) {
+	var text string
+	if err := readSingleHeader(h, wire.OneWinner, &text); err != nil || text == "" {
+		return false, err
+	}
+	if text != "true" && text != "false" {
+		return false, problem.Field(wire.OneWinner, fmt.Errorf("%w: want true or false", request.ErrBadValue))
+	}
+	return text == "true", nil
 }
 
 // parseRetryAge returns the value of the Retry-Age header, which is positive, or 0 if there is none.

@@ -38,6 +38,8 @@ func randomObject(rng *rand.Rand, policy causal.Policy) (o *causal.Object) {
 		case 7:
 			w.CopyOf = w.Stamp - 1
 			w.RecordsReplaced = true
+		case 8:
+			w.IsExclusive = policy == causal.Siblings && w.Stamp > o.MaxStamp()
 		}
 		o = o.Put(w)
 		if rng.IntN(20) == 0 && len(o.Siblings) == 1 && !o.Siblings[0].Tombstone {

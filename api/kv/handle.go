@@ -52,22 +52,29 @@ func (h Handle) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[reque
 
 // Update replaces a key's siblings with the result of merge. Its reads and writes use the handle's defaults.
 func (h Handle) Update(ctx context.Context, key string, merge func([]request.Sibling) ([]byte, error)) (request.Receipt, error) {
-	return request.Update(ctx, withQueues(h), key, merge)
+	return request.Update(ctx, withQueues(h, updater{canMerge: true}), key, merge)
 }
 
 // UpdateWith is like [Handle.Update], but merge also sets the content type, metadata and expiry of the new value.
 func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request.Sibling) (request.Merged, error)) (request.Receipt, error) {
-	return request.UpdateWith(ctx, withQueues(h), key, merge)
+	return request.UpdateWith(ctx, withQueues(h, updater{canMerge: true}), key, merge)
+}
+
+// updater describes the caller of an update.
+type updater struct {
+	canMerge bool // otherwise its writes set request.WriteOptions.OneWinner
 }
 
 // withQueues returns b with the update queues of the bucket that its handles wrap.
-func withQueues(b Bucket) Bucket {
+func withQueues(b Bucket, u updater) Bucket {
 	h := Handle{Bucket: b}.flatten()
 	scope := keyqueue.ScopeOf(h.Bucket)
 	if keyqueue.CanShare(h.Bucket) {
-		scope = keyqueue.Shared[queuedBucket](scope, keyqueue.Options{R: int(h.R), W: int(h.W), Timeout: h.Timeout, IsAlone: h.DisableSharing})
+		scope = keyqueue.Shared[queuedBucket](scope, keyqueue.Options{
+			R: int(h.R), W: int(h.W), Timeout: h.Timeout, IsAlone: h.DisableSharing, OneWinner: !u.canMerge,
+		})
 	}
-	return queuedBucket{h, scope}
+	return queuedBucket{h, scope, u}
 }
 
 func unwrapHandles(b Bucket) Bucket { return Handle{Bucket: b}.flatten().Bucket }
@@ -92,6 +99,17 @@ func (h Handle) flatten() Handle {
 type queuedBucket struct {
 	Handle
 	keyqueue.Scope
+	updater
+}
+
+func (q queuedBucket) Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	o.OneWinner = !q.canMerge
+	return q.Handle.Put(ctx, key, value, o)
+}
+
+func (q queuedBucket) Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error) {
+	o.OneWinner = !q.canMerge
+	return q.Handle.Delete(ctx, key, o)
 }
 
 // Policy returns the bucket's conflict policy, or "" if the bucket has no such method.

@@ -29,6 +29,8 @@ const (
 	KeySent     = "Henge-Key"        // percent-encoded copy of the key; see KeyHeader
 	// IfExpiresAt makes a write conditional on the value's expiry time (request.WriteOptions.IfExpires).
 	IfExpiresAt = "If-Expires-At"
+	// OneWinner, with the value "true", is request.WriteOptions.OneWinner. Older nodes ignore it too.
+	OneWinner = "One-Winner"
 	// RetryAge is the time since the first attempt of a write was sent, in milliseconds (request.WriteOptions.RetryAge).
 	RetryAge = "Retry-Age"
 	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. A node responds

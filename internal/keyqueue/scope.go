@@ -31,6 +31,9 @@ type Options struct {
 	R, W    int
 	Timeout time.Duration
 	IsAlone bool // the application has turned sharing off; see Place.StopSharing
+
+	// OneWinner keeps the updates that need a majority apart from those that do not, which would fail with them.
+	OneWinner bool
 }
 
 func (s Scope) scope() Scope { return s }

@@ -69,6 +69,29 @@ func TestUpdates_ContendedRead(t *testing.T) {
 	})
 }
 
+// The writes of an update request one winner if and only if the bucket has no merge function.
+func TestUpdates_OneWinnerWithoutMerge(t *testing.T) {
+	_, proxies := startCluster(t, cluster.Options{Nodes: 1})
+
+	forEachPackage(t, func(t *testing.T, language string) {
+		var writes atomic.Int64
+		intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
+			if r.Method == http.MethodPut || r.Method == http.MethodDelete {
+				writes.Add(1)
+				if got := r.Header.Get("One-Winner"); (got == "true") != strings.HasSuffix(r.URL.Path, "/plain") {
+					t.Errorf("%s %s has One-Winner: %q", r.Method, r.URL.Path, got)
+				}
+			}
+			return node.RoundTrip(r)
+		})
+
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "one_winner_test"+scriptLanguages[language].extension), proxies[0].url))
+		if got := writes.Load(); got < 4 {
+			t.Errorf("saw %d writes, want a put and a delete of each key", got)
+		}
+	})
+}
+
 // BenchmarkUpdates compares the rate of 500 callers of one key with that of 16. Each iteration has a round of both, so
 // that they see the same machine. Run it with -benchtime=3x.
 func BenchmarkUpdates(b *testing.B) {

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,17 +21,21 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/ring"
 )
 
-// sellSeats is the service of the example in docs/go.md, with the given kind of bucket.
-func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
+// anySold is the merge function of the example in docs/go.md.
+func anySold(values []bool) (bool, error) { return slices.Contains(values, true), nil }
+
+// sellSeats is the service of that example, with the given kind of bucket and merge function.
+func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings, merge func([]bool) (bool, error)) {
 	if _, err := l.Node("n1").Process().OpenBucket(t.Context(), "seats", settings); err != nil {
 		t.Fatal(err)
 	}
 
 	var tickets sync.Map
 	l.StartApp(func(ctx context.Context, node *henge.Node) { // crashes and restarts with each node
-		seats := kv.JSON[bool]{Bucket: node.Bucket("seats")}
+		seats := kv.JSON[bool]{Bucket: node.Bucket("seats"), Merge: merge}
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
 			seat := strconv.Itoa(int(l.Now().Seconds())) // a seat goes on sale every second
 			_, err := seats.Update(ctx, seat, func(isSold bool) (bool, error) {
@@ -56,7 +61,7 @@ func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
 // A linearizable bucket sells no seat twice, although it keeps selling.
 func TestSeats_Linearizable(t *testing.T) {
 	lab.TestSeeds(t, lab.Options{Nodes: 5}, seeds.Count(t, 20), func(t *testing.T, l *lab.Lab) {
-		sellSeats(t, l, henge.BucketSettings{Linearizable: true})
+		sellSeats(t, l, henge.BucketSettings{Linearizable: true}, anySold)
 
 		sold := 0
 		for _, err := range l.Node("n1").Process().Bucket("seats").Scan(t.Context(), henge.ScanOptions{}) {
@@ -69,6 +74,54 @@ func TestSeats_Linearizable(t *testing.T) {
 	})
 }
 
+// Without a merge function, an ordinary bucket sells no seat twice either.
+func TestSeats_WithoutMerge(t *testing.T) {
+	lab.TestSeeds(t, lab.Options{Nodes: 5}, seeds.Count(t, 20), func(t *testing.T, l *lab.Lab) {
+		sellSeats(t, l, henge.BucketSettings{}, nil)
+	})
+}
+
+// In a network partition, an update without a merge function succeeds on exactly one side, also in a bucket that requires
+// contexts. Both sides accept it in a merge bucket and below the format level of that fix, and always accept one that can merge.
+func TestUpdate_SidesOfPartition(t *testing.T) {
+	type record map[string]bool
+	keepFirst := func(values []record) (record, error) { return values[0], nil }
+	for name, tc := range map[string]struct {
+		settings  henge.BucketSettings
+		merge     func([]record) (record, error)
+		level     int
+		wantSides int
+	}{
+		"default":         {wantSides: 1},
+		"require context": {settings: henge.BucketSettings{RequireContext: true}, wantSides: 1},
+		"merge function":  {merge: keepFirst, wantSides: 2},
+		"merge bucket":    {settings: henge.BucketSettings{Policy: ring.PolicyMerge}, wantSides: 2},
+		"previous level":  {level: ring.MinLevel, wantSides: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lab.Test(t, lab.Options{Nodes: 5, HoldLevel: tc.level}, func(t *testing.T, l *lab.Lab) {
+				must.Get(l.Node("n1").Process().OpenBucket(t.Context(), "seats", tc.settings))(t)
+				time.Sleep(3 * time.Second)
+				l.Net.Split([]string{"n1", "n2"}, []string{"n3", "n4", "n5"})
+				time.Sleep(10 * time.Second)
+
+				for seat := range 10 {
+					var errs []error
+					for _, node := range []string{"n1", "n3"} {
+						seats := kv.JSON[record]{Bucket: l.Node(node).Process().Bucket("seats"), Merge: tc.merge}
+						if _, err := seats.Update(t.Context(), strconv.Itoa(seat), func(record) (record, error) { return record{node: true}, nil }); err != nil {
+							errs = append(errs, err)
+						}
+					}
+					if 2-len(errs) != tc.wantSides {
+						t.Errorf("seat %d: got the errors %v, want success on %d sides", seat, errs, tc.wantSides)
+					}
+				}
+			})
+		})
+	}
+}
+
 // envFailingTests enables the tests that fail on purpose, which other tests run in a subprocess.
 const envFailingTests = "HENGE_FAILING_TESTS"
 
@@ -76,7 +129,7 @@ func TestSeats(t *testing.T) {
 	if os.Getenv(envFailingTests) == "" {
 		t.Skip("fails on purpose; TestSeats_DoubleSaleIsExplained runs it")
 	}
-	lab.TestSeeds(t, lab.Options{Nodes: 5}, 20, func(t *testing.T, l *lab.Lab) { sellSeats(t, l, henge.BucketSettings{}) })
+	lab.TestSeeds(t, lab.Options{Nodes: 5}, 20, func(t *testing.T, l *lab.Lab) { sellSeats(t, l, henge.BucketSettings{}, anySold) })
 }
 
 func TestManualFaults(t *testing.T) {
@@ -107,7 +160,7 @@ func runFailing(t *testing.T, pattern string, environ ...string) string {
 	return string(out)
 }
 
-// An ordinary bucket sells a seat twice. The failure names the faults, and its replay command fails again.
+// With a merge function, an ordinary bucket sells a seat twice. The failure names the faults, and its replay command fails again.
 func TestSeats_DoubleSaleIsExplained(t *testing.T) {
 	out := runFailing(t, "^TestSeats$")
 	explanation := regexp.MustCompile(`(?s)was sold twice.*seed \d+ failed within .*\ds  \w.*go test -cpu 1 [^\n]*-run '(.*?)'`).FindStringSubmatch(out)

@@ -48,6 +48,44 @@
 // visibility_test.go, pins_test.go, copies_test.go and replay_records_test.go test the records. The tests TestSearch_* of
 // replication/internal/datapath/write check the invariant in every short schedule of retried writes.
 //
+// # Hiding a loser
+//
+// A conditional write that loses its votes (see package replication/internal/ballot) is stored all the same, and is
+// concurrent with the winner. Where siblings are kept, that would make the key unreadable for a client that cannot merge
+// them. The writes of such clients are called exclusive ([Write.IsExclusive]), and all other writes ordinary. Of two
+// concurrent exclusive versions, reads hide the earlier, which is called a loser. But whatever a loser had replaced
+// disappears with it, so losers.go keeps this invariant:
+//
+//	A loser is hidden only if a later exclusive version has seen every ordinary value that the loser has replaced,
+//	directly or by way of other exclusive versions.
+//
+// In this schedule, n1 and a fallback acknowledge the put p, and the update y then reads p, but is stored only on n1:
+//
+//	n1:          put p → y replaces p
+//	n2 and n3:                          x wins
+//
+// x has not seen p, so y remains as its sibling. If x hid y, p would be lost.
+//
+// Claim 1: no acknowledged write is lost. An exclusive write that has succeeded is dated after every concurrent exclusive
+// version that is stored anywhere (claim 2 of package ballot). It is therefore no loser, and if a loser has replaced it,
+// the later version that hides the loser has seen it too. For the ordinary values, the invariant says the same. An
+// exclusive version replaces everything that it has seen, so hiding the loser hides nothing that the later version has not
+// replaced anyway. That version may be a loser itself, but timestamps rise along such a chain, so it ends.
+//
+// Claim 2: a key that has only exclusive writes shows at most one value. None of its versions has replaced an ordinary
+// value, so the latest hides all others. The same holds if they all descend from one put.
+//
+// [Lineage.Base] sums up the ordinary values in one dot, so the test can fail although the invariant would allow it, and
+// the loser then remains a sibling. An ordinary write inherits the lineage of what it replaces, so that a put or delete
+// over the winner reveals no loser. A GC round removes hidden losers ([Object.PruneContext]).
+//
+// The retry of a loser can win with a second version. A write that has replaced the hidden first version has never read it,
+// and so must not hide the second as a duplicate. An exclusive version therefore counts the ballots that it has outranked
+// as replaced ([Write.Outranked]). They include that of whatever has hidden its first version, which is thus dated too early
+// to hide it.
+//
+// losers_test.go tests these rules, and TestSearch_Winners of replication/internal/datapath/write checks both claims.
+//
 // # Encoding
 //
 // Objects are encoded as follows, on disk and between nodes. n| is a uvarint length prefix, and numbers without a size
@@ -81,5 +119,7 @@
 // If an object has pins (format level 5), 0x40 is added to its policy byte, and they follow ops in the same form.
 //
 // Bit 2 of a sibling's flags (format level 8) means that the 8 bytes of [Sibling.CopyOf] follow its timestamp. Bit 3
-// (format level 9) means that those of [Sibling.Replaced] come next.
+// (format level 9) means that those of [Sibling.Replaced] come next. Bit 4 (format level 11) means that a [Lineage]
+// follows them: the distance of its ballot from the timestamp, the counter of its base and, unless that is 0, the 8 bytes of
+// the actor.
 package causal

@@ -26,6 +26,7 @@ func All() []Feature {
 		{Name: "conditions", Chance: 0.8, sweeps: 8, act: writeConditionally},
 		{Name: Races, Chance: 0.2, act: raceForKey},
 		{Name: "updates", Chance: 0.5, sweeps: 3, act: update},
+		{Name: UpdatesWithoutMerge, Chance: 0.3, sweeps: 1, act: updateWithoutMerge},
 		{Name: "renewals", Chance: 0.6, sweeps: 2, act: renew},
 		{Name: Sequences, Chance: 0.3, sweeps: 1, act: runSequence},
 		{Name: OverlappingWrites, Chance: 0.3, act: overlapWrites},

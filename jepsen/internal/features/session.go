@@ -38,9 +38,10 @@ type session struct {
 	maxAttempts int        // of a write whose outcome is unknown
 	proxy       *proxyPlan // nil if writes go directly to the nodes
 
-	prefersKey   func(bucket, key string) bool // see newKey; may be nil
-	hasFewWrites bool                          // the key remembers every operation of the run
-	beforeRetry  func()                        // see retry; may be nil
+	prefersKey     func(bucket, key string) bool // see newKey; may be nil
+	hasFewWrites   bool                          // the key remembers every operation of the run
+	needsOneWinner bool                          // see henge.WriteOptions.OneWinner
+	beforeRetry    func()                        // see retry; may be nil
 
 	last  *model.Operation            // the latest get or put
 	reads map[string][]model.Version  // by key: what the latest read returned
@@ -122,7 +123,7 @@ func (c *session) finish(o *model.Operation, err error) {
 
 	// In a bucket that sets a coordinator, an inherited W does not exempt a condition from having one winner.
 	inheritsLowW := q.W == 0 && defaults.W == 1 && o.Quorums.Unsynced != henge.On
-	if inheritsLowW && o.IsConditional && !o.HasContext && c.hasCoordinator(c.bucket) {
+	if inheritsLowW && o.IsConditional && !o.CanMerge() && c.hasCoordinator(c.bucket) {
 		o.Quorums.W = henge.Quorum
 	}
 
@@ -243,6 +244,7 @@ func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions
 func (c *session) startWrite(f history.F, key string, value []byte, options henge.WriteOptions) *model.Operation {
 	o := c.start(f, key)
 	o.HasContext = options.Context != ""
+	o.NeedsOneWinner = c.needsOneWinner
 	o.IsConditional = options.IfMatch != "" || options.IfNoneMatch != ""
 	o.IsBlind = !o.HasContext && !o.IsConditional
 	if !o.IsBlind {
@@ -263,6 +265,7 @@ func (c *session) startWrite(f history.F, key string, value []byte, options heng
 func (c *session) writeOptions(options henge.WriteOptions) henge.WriteOptions {
 	q := c.requestQuorums()
 	options.W, options.Strict, options.Unsynced = q.W, q.Strict, q.Unsynced
+	options.OneWinner = c.needsOneWinner
 	return options
 }
 

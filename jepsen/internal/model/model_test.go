@@ -17,7 +17,15 @@ func TestModel_FindsAnomalies(t *testing.T) {
 	swap := func(id string, seen ...Version) Operation {
 		return Operation{F: history.Put, ID: id, IsConditional: true, Seen: seen, ExpiresAt: Never}
 	}
+	update := func(id string, seen ...Version) Operation {
+		o := swap(id, seen...)
+		o.Bucket, o.HasContext, o.NeedsOneWinner = SiblingsBucket, true, true
+		return o
+	}
 	get := func(shown ...Version) Operation { return Operation{F: history.Get, Shown: shown} }
+	getSiblings := func(shown ...Version) Operation {
+		return Operation{F: history.Get, Bucket: SiblingsBucket, Shown: shown}
+	}
 	with := func(o Operation, outcome history.Type) Operation {
 		o.Outcome = outcome
 		return o
@@ -42,6 +50,9 @@ func TestModel_FindsAnomalies(t *testing.T) {
 		"deleted but returned":     {[]Operation{put("a"), remove, get(a)}, "resurrected"},
 		"second copy returned":     {[]Operation{put("a"), remove, get(Version{ID: "a", Dot: "3"})}, "resurrected"},
 		"two winners":              {[]Operation{put("a"), swap("b", a), swap("c", a)}, "one winner"},
+		"two updates win":          {[]Operation{update("a"), update("b", a), update("c", a)}, "one winner"},
+		"hidden loser":             {[]Operation{with(update("a"), history.Info), update("b"), getSiblings(b)}, ""},
+		"visible loser":            {[]Operation{with(update("a"), history.Info), update("b"), getSiblings(a, b)}, "readable"},
 		"two creators":             {[]Operation{swap("a"), swap("b")}, "one winner"},
 		"created after a delete":   {[]Operation{swap("a"), remove, swap("b")}, ""},
 		"loser wins":               {[]Operation{put("a"), with(swap("b", a), history.Info), swap("c", a), get(b)}, "one winner"},

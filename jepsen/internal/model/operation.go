@@ -45,9 +45,10 @@ type Operation struct {
 	Seen    []Version // what a write's context or condition covers
 	IsBlind bool      // a write that replaces whatever its coordinator finds
 	// IsConditional marks a write that requires the key's versions to be exactly those in Seen.
-	IsConditional bool
-	HasContext    bool
-	IsAtomic      bool // a blind write that is committed like a conditional one
+	IsConditional  bool
+	HasContext     bool
+	NeedsOneWinner bool // the write of an update without a merge function
+	IsAtomic       bool // a blind write that is committed like a conditional one
 
 	Attempts      int           // by the application; those of the Go client count as one
 	LacksDeadline bool          // its attempts went over HTTP without Attempt-Deadline
@@ -165,3 +166,6 @@ func (q Quorums) Or(defaults Quorums) Quorums {
 
 // StrongQuorums are strict, synced majorities.
 var StrongQuorums = Quorums{R: henge.Quorum, W: henge.Quorum, Strict: henge.On, Unsynced: henge.Off}
+
+// CanMerge reports whether a write tells the cluster that its client expects siblings.
+func (o *Operation) CanMerge() bool { return o.HasContext && !o.NeedsOneWinner }

@@ -187,7 +187,7 @@ func (s side) hasQuorum(a attempt, l *Layout, p Placement) bool {
 
 // isStrict reports whether only primaries count towards the request's quorum.
 func (a attempt) isStrict() bool {
-	keepsLoser := a.op.HasContext && (a.op.Bucket == SiblingsBucket || a.op.Bucket == BasketBucket)
+	keepsLoser := a.op.CanMerge() && (a.op.Bucket == SiblingsBucket || a.op.Bucket == BasketBucket)
 	return a.Quorums.Strict == henge.On || a.op.IsScan || a.op.hasCondition() && a.Quorums.Strict != henge.Off && !keepsLoser
 }
 

@@ -120,6 +120,7 @@ func checkerDescriptions() map[string]string {
 		"processes":       "No node exits unexpectedly, or logs a panic, a fatal error or a data race.",
 		"late copy":       "No version of a put is created after its acknowledgement, or after the deadlines of all its attempts.",
 		"one winner":      "At most one conditional write on a version succeeds, and in an lww bucket no other replaces it.",
+		"readable":        "A key that only updates without a merge function write has no siblings.",
 		"expiry":          "No read returns an expired value, every expiry was set by a request, and an update does not undo a TTL renewal.",
 		"receipts":        "A write that needs a majority has as many acks as a majority of the key's larger replica set.",
 		"scan order":      "A scan lists only keys in its range, each once and in order.",

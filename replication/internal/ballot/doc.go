@@ -60,6 +60,10 @@
 // an operation. Otherwise Y has seen Z, because their majorities share a replica, and so it has seen X and is not
 // concurrent with it.
 //
+// In a bucket that keeps siblings, claim 2 lets reads hide the loser of an exclusive write; see "Hiding a loser" in package
+// storage/causal. The claim's proof does not need X and Y to name the same version. It does need the timestamp of Y to rank
+// no higher than a ballot that a majority has promised before Y was stored, which [Proposer.CheckPrepared] ensures.
+//
 // # Keeping promises
 //
 // Claim 2 needs a replica to know every ballot that it has promised, but promises are kept in memory, and only for the

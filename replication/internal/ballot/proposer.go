@@ -40,6 +40,9 @@ func (p *Proposer) Begin(now causal.Stamp, actor causal.Actor, op causal.OpID) B
 // ObserveRival records the result of Acceptor.Rival in a replica's response to the first phase.
 func (p *Proposer) ObserveRival(rival causal.Stamp) { p.rival = max(p.rival, rival) }
 
+// Rival returns the highest timestamp that the ballot has had to outrank so far.
+func (p *Proposer) Rival() causal.Stamp { return p.rival }
+
 // CheckRank returns ErrOutranked unless the ballot outranks all rivals so far.
 func (p *Proposer) CheckRank() error {
 	if !outranks(p.ballot.Stamp, p.rival) {
@@ -59,6 +62,17 @@ func (p *Proposer) Timestamp(merged *causal.Object, seen causal.Stamp, actor cau
 		return 0, ErrOutranked
 	}
 	return max(p.ballot.Stamp, highest.Next()), nil
+}
+
+// CheckPrepared returns ErrOutranked unless a majority has been prepared for the rank of a new exclusive version, by this
+// write or by an earlier exclusive one of the same actor. Timestamp can exceed that rank if the actor has stored an ordinary
+// write since the first phase. The version would then hide a winner that has outranked only the ballot.
+func (p *Proposer) CheckPrepared(merged *causal.Object, stamp causal.Stamp, actor causal.Actor) error {
+	if outranks(stamp, max(p.ballot.Stamp, merged.LatestBallotOf(actor))) {
+		p.ObserveRival(stamp)
+		return ErrOutranked
+	}
+	return nil
 }
 
 // isLatestWriter reports whether the object's latest operation is by actor, and in the millisecond of highest.

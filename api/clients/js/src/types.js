@@ -98,6 +98,7 @@
  * @property {string} [ifMatch] An ETag, or "*" to require that the key exists.
  * @property {string} [ifNoneMatch] "*" to require that the key is absent.
  * @property {Date | string} [ifExpiresAt] With ifMatch: the expiry that was read, or "none".
+ * @property {boolean} [oneWinner] With a condition and a context: the caller cannot merge siblings.
  * @property {Duration} [ttl] "none" overrides the bucket's default.
  * @property {Date | string} [expiresAt] As text, in RFC 3339.
  * @property {string} [contentType]

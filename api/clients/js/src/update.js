@@ -33,6 +33,7 @@ export const DELETE = Symbol.for('henge.delete')
  * @property {string} bucket
  * @property {Key} key
  * @property {boolean} raw
+ * @property {boolean} canMerge
  * @property {boolean} shareUpdates
  * @property {(options: ReadOptions, headers: Record<string, string>) => Promise<Entry>} read
  * @property {(method: string, options: WriteCallOptions, body?: Uint8Array<ArrayBuffer>) => Promise<unknown>} write
@@ -74,7 +75,8 @@ export class Update {
 
     const meta = attributes.meta && new URLSearchParams(attributes.meta)
     const isAlone = !access.shareUpdates
-    const options = JSON.stringify(Object.entries({ raw: access.raw, isAlone, r, ...this.#writeOptions, meta }).map(String))
+    const { raw, canMerge } = access
+    const options = JSON.stringify(Object.entries({ raw, canMerge, isAlone, r, ...this.#writeOptions, meta }).map(String))
     this.#place = new Place(client.updates, name, { options, canCancel: Boolean(signal), isAlone })
   }
 

@@ -64,6 +64,7 @@ class ItemOptions(TypedDict, total=False):
     if_match: str  # an ETag, or "*" to require that the key exists
     if_none_match: str  # "*" to require that the key is absent
     if_expires_at: datetime | str  # with if_match: the expiry that was read, or "none"
+    one_winner: bool  # with a condition and a context: the caller cannot merge siblings
     ttl: Duration  # "none" overrides the bucket's default
     expires_at: datetime | str  # with a time zone; as text, in RFC 3339
     content_type: str

@@ -157,6 +157,7 @@
 //     linearizable_ballot_test.go and linearizable_rivals_test.go have competing coordinators.
 //   - Other writes: put_test.go, quorum_test.go and sloppy_quorum_test.go test plain writes, and conditional_test.go
 //     those with votes. ack_conditions_test.go runs every condition for an acknowledgement against every way to commit.
+//   - Updates that cannot merge: one_winner_test.go, and TestSearch_Winners in winner_search_test.go.
 //   - Contended keys: contention_test.go, register_pacing_test.go and turns_test.go.
 //   - Units: unit_test.go, unit_acks_test.go, unit_create_test.go and unit_queue_test.go.
 package write

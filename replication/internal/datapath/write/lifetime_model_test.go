@@ -140,7 +140,12 @@ func (s *lifetimeSearch) initial() lifetimeState {
 	var value serialValue
 	for i, kind := range s.prefix {
 		in := lifetimeInput{kind: kind, stored: o, actor: causal.Actor(lifetimePrefixActor + i), index: int8(i - len(s.prefix)), generation: 1}
-		o = s.write(in)
+		if kind.isRival {
+			in.stored = nil
+			o = s.join(o, s.write(in))
+		} else {
+			o = s.write(in)
+		}
 
 		in.stored = st.serial
 		in.actor = lifetimeSerialActor

@@ -80,6 +80,7 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 
 		put   = &lifetimeWrite{op: datapath.OpPut, body: `{"f":"$"}`}
 		del   = &lifetimeWrite{op: datapath.OpDelete}
+		loser = lifetimeWrite{op: datapath.OpPut, body: `"lost"`}.rival()
 		renew = &lifetimeWrite{op: datapath.OpRenew}
 		touch = &lifetimeWrite{op: datapath.OpMerge, body: `{}`}
 		add   = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"$":"$"}}`}
@@ -113,6 +114,14 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put}, kinds: writes{put.short(), del}, budget: budget{writes: 2, ticks: 1, rounds: 1, reclaims: 1}},
 		{name: "siblings-failover", isQuick: true, growsWhenFull: true, bucket: siblings, reaches: gcPurge,
 			kinds: writes{put, put.short(), del}, budget: budget{writes: 2, ticks: 1, rounds: 1, failovers: 1}},
+		{name: "siblings-loser", isQuick: true, bucket: siblings, reaches: gcPrune,
+			prefix: writes{loser, put.rival()}, kinds: writes{put, del.withContext()}, budget: budget{writes: 1, rounds: 2, messages: 1}},
+		{name: "siblings-loser-edits", bucket: siblings, isSloppy: true, reaches: gcPrune,
+			prefix: writes{loser, put.rival()}, kinds: writes{put, del, put.withContext()}, budget: budget{writes: 2, rounds: 2}},
+		{name: "siblings-loser-expired", isQuick: true, bucket: siblings, reaches: gcPurge,
+			prefix: writes{loser, put.short().rival()}, kinds: writes{put, put.withContext()}, budget: budget{writes: 1, ticks: 1, rounds: 1, reclaims: 1}},
+		{name: "siblings-loser-deleted", isQuick: true, bucket: siblings, reaches: gcPurge,
+			prefix: writes{loser, del.rival()}, kinds: writes{put, put.withContext()}, budget: budget{writes: 1, rounds: 1, messages: 1}},
 
 		{name: "lww", bucket: lww, reaches: gcReclaim,
 			prefix: writes{put.short()}, kinds: writes{put.short(), del, renew.long()}, budget: budget{writes: 2, ticks: 1, rounds: 1, messages: 1, reclaims: 1}},

@@ -122,6 +122,23 @@ func (v *votedWrite) applyWithBallot(w *Operation, m *mutation, merged *causal.O
 	case ballot.Lost:
 	}
 
+	localRival := func(b ballot.Ballot) causal.Stamp { return wp.Replica.RivalBallot(w.Key, b) }
+	next, e, err := m.applyAsProposer(&w.proposer, merged, localRival)
+	if err != nil {
+		return nil, e, ballotError(w.Key, err)
+	}
+	if _, isRecorded := next.Find(w.req.opID); isRecorded && e.isApplied { // an update can leave its JSON document unchanged
+		v.takeover = wp.takeovers.begin(w, merged)
+	}
+	return next, e, nil
+}
+
+// applyAsProposer is the pure part of applyWithBallot. It can return the errors of package ballot.
+func (m *mutation) applyAsProposer(p *ballot.Proposer, merged *causal.Object, localRival ballot.RivalFunc) (*causal.Object, effect, error) {
+	if m.isExclusive {
+		m.outranked = max(p.Rival(), localRival(p.Ballot()))
+	}
+
 	var last causal.Stamp // the timestamp of the last dot created; a write to a JSON document can create several
 	nextDot, epoch := m.nextDot, m.epoch
 	m.nextDot = func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
@@ -129,26 +146,22 @@ func (v *votedWrite) applyWithBallot(w *Operation, m *mutation, merged *causal.O
 		if err != nil {
 			return dot, 0, err
 		}
-		stamp, err := w.proposer.Timestamp(merged, max(seen.Stamp(), epoch.Floor()), dot.Actor)
+		stamp, err := p.Timestamp(merged, max(seen.Stamp(), epoch.Floor()), dot.Actor)
+		if err == nil && m.isExclusive {
+			err = p.CheckPrepared(merged, stamp, dot.Actor)
+		}
 		last = max(stamp, last.Next())
-		return dot, last, ballotError(w.Key, err)
+		return dot, last, err
 	}
 	next, e, err := m.apply(merged)
 	if err != nil {
 		return nil, e, err
 	}
 
-	localRival := func(b ballot.Ballot) causal.Stamp { return wp.Replica.RivalBallot(w.Key, b) }
 	if last == 0 { // no dot was created, so an earlier attempt has applied the write
-		return next, e, ballotError(w.Key, w.proposer.ConfirmRetry(next, m.prior, m.read, localRival))
+		return next, e, p.ConfirmRetry(next, m.prior, m.read, localRival)
 	}
-	if err := w.proposer.ConfirmNew(next, localRival); err != nil {
-		return nil, e, ballotError(w.Key, err)
-	}
-	if _, isRecorded := next.Find(w.req.opID); isRecorded { // an update can leave its JSON document unchanged
-		v.takeover = wp.takeovers.begin(w, merged)
-	}
-	return next, e, nil
+	return next, e, p.ConfirmNew(next, localRival)
 }
 
 // Replicate implements Attempt.
