@@ -13,8 +13,8 @@ import (
 // replaces exactly those versions, and is concurrent with any others. In particular, a write with the context of a read
 // that found nothing replaces nothing.
 //
-// An lww or linearizable bucket keeps no concurrent versions, so there a write with a context can overwrite values that
-// its client has not seen. Use Update or WriteOptions.IfMatch to prevent that.
+// A linearizable bucket keeps no concurrent versions, and rejects such a write with ErrPrecondition instead. In an lww bucket
+// it can overwrite values that its client has not seen. Use Update or WriteOptions.IfMatch to prevent that.
 //
 // A Context is an opaque base64url string, valid only for the bucket and key that it came from.
 type Context string

@@ -96,6 +96,7 @@ type quarantinedValue struct {
 	bucket  ring.Bucket
 	sibling causal.Sibling
 	policy  causal.Policy
+	current *causal.Object // what the replicas store
 }
 
 // scanQuarantineSet scans one page of a rolled-back partition's quarantined data for values that the replicas lack. If
@@ -160,7 +161,7 @@ func (op *Operator) salvageRecord(ctx context.Context, r storage.QuarantinedReco
 			object, err = op.opts.ReadObject(ctx, r.Key.Bucket, r.Key.Key)
 			read = err == nil
 		}
-		v := quarantinedValue{key: r.Key, bucket: bucket, sibling: s, policy: kept.Policy}
+		v := quarantinedValue{key: r.Key, bucket: bucket, sibling: s, policy: kept.Policy, current: object}
 		if err == nil && isKnownToReplicas(object, v, restoreOp(state, v)) {
 			continue
 		}
@@ -207,8 +208,16 @@ func restoreOp(state *ring.State, v quarantinedValue) causal.OpID {
 	return causal.NewOpID(string(state.Secret), restoreName(v), "put", v.sibling.Value)
 }
 
-// restoreValue writes a value from a rolled-back disk back to the cluster, with an empty causal context so that it
-// overwrites nothing.
+// restoreContext returns the causal context of the put that restores v, which is empty so that it overwrites nothing. A
+// linearizable key would reject that, so there the put replaces the older version that was compared, and no later one.
+func (v quarantinedValue) restoreContext() causal.Seen {
+	if v.bucket.Linearizable {
+		return v.current.Seen()
+	}
+	return causal.Seen{}
+}
+
+// restoreValue writes a value from a rolled-back disk back to the cluster.
 func (op *Operator) restoreValue(ctx context.Context, v quarantinedValue) error {
 	s := v.sibling
 	// Never restore CRDT state from a rolled-back disk: its counter increments may already have been counted, and its
@@ -217,12 +226,12 @@ func (op *Operator) restoreValue(ctx context.Context, v quarantinedValue) error 
 		part, err := document.Show([]causal.Sibling{s})
 		return cmp.Or(err, fmt.Errorf("%w: partial CRDT documents are not restored; this one contains %.300s", request.ErrNotMergeable, part))
 	}
-	emptyContext := causal.Seen{}.Token(op.opts.Agent.ClusterState().Secret, v.key.Bucket, v.bucket.Generation, v.key.Key)
+	token := v.restoreContext().Token(op.opts.Agent.ClusterState().Secret, v.key.Bucket, v.bucket.Generation, v.key.Key)
 	meta := make(map[string]string, len(s.Meta))
 	for _, pair := range s.Meta {
 		meta[pair.Name] = pair.Value
 	}
-	o := request.WriteOptions{Context: request.Context(emptyContext), ContentType: s.ContentType, Meta: meta, OpID: restoreName(v), TTL: request.NoTTL}
+	o := request.WriteOptions{Context: request.Context(token), ContentType: s.ContentType, Meta: meta, OpID: restoreName(v), TTL: request.NoTTL}
 	if s.Expiry != 0 {
 		o.TTL = 0
 		o.ExpiresAt = time.UnixMilli(s.Expiry)

@@ -39,6 +39,17 @@ func TestSalvage_IsKnownToReplicas(t *testing.T) {
 	}
 }
 
+// A restored value replaces what the replicas store only in a linearizable bucket, which cannot keep both.
+func TestSalvage_RestoreContext(t *testing.T) {
+	dot := causal.Dot{Actor: 1, Counter: 1}
+	v := quarantinedValue{current: (*causal.Object)(nil).Put(causal.Write{Dot: dot, Stamp: 1, Policy: causal.LWW})}
+	for _, v.bucket.Linearizable = range []bool{false, true} {
+		if got := v.restoreContext().Context.Covers(dot); got != v.bucket.Linearizable {
+			t.Errorf("linearizable: %v: the context covers the stored version: %v", v.bucket.Linearizable, got)
+		}
+	}
+}
+
 func TestSalvage_CursorRoundTrip(t *testing.T) {
 	for _, at := range []storage.QuarantineCursor{{Key: storage.Key{Bucket: "b", Key: "\xff"}}, {Hint: true, Key: storage.Key{Bucket: "b", Key: "k"}}} {
 		if got, err := decodeSalvageCursor(encodeSalvageCursor(at)); err != nil || got != at {

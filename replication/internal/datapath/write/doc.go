@@ -56,6 +56,20 @@
 // The objects of other buckets have no such history. After a failover, the retry of a conditional write can succeed
 // there only because its new coordinator remembers which writes it has built on (inherited_writes.go).
 //
+// # Old contexts
+//
+// A linearizable key keeps no siblings, so a put or delete with a causal context would overwrite a write that its client has
+// never seen. proposal.go rejects it instead, like a failed condition, and keeps this invariant:
+//
+//	A write with a causal context changes a linearizable key only if no put or delete has taken effect since the read
+//	that returned the context, unless the write also has a condition on a version.
+//
+// Proof: the chosen proposals form one chain, and a write is evaluated on its predecessor. Every put or delete replaces the
+// key's only version by one with a new dot, which no earlier context covers, whereas a renewal or an expiry keeps the dot.
+// So the context covers the current version only if nothing has replaced what was read. If GC has removed the key, a context
+// that names a version is rejected, because a later delete may have been collected too. The context of a key that had no
+// version is then accepted: the key is as the client has read it, and no record of the writes in between is left.
+//
 // # Contended keys
 //
 // These rules keep the writers of a hot key from starving each other. Rules 1 and 4 only delay requests, so safety does
@@ -155,6 +169,7 @@
 //   - Taking over a linearizable key: TestLinearizable_Takeover in linearizable_test.go runs the three cases of the claim
 //     on whole nodes, and TestSearch_Registers in register_search_test.go checks it in every short schedule.
 //     linearizable_ballot_test.go and linearizable_rivals_test.go have competing coordinators.
+//   - Old contexts: linearizable_context_test.go, and the scopes "context" of TestSearch_RegisterLifetimes.
 //   - Other writes: put_test.go, quorum_test.go and sloppy_quorum_test.go test plain writes, and conditional_test.go
 //     those with votes. ack_conditions_test.go runs every condition for an acknowledgement against every way to commit.
 //   - Updates that cannot merge: one_winner_test.go, and TestSearch_Winners in winner_search_test.go.

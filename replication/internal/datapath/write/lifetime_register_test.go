@@ -52,10 +52,20 @@ const (
 // A serialValue is the state of a linearizable key on a single server.
 type serialValue struct {
 	hasValue bool
-	index    int8                               // of the write that has put the value
-	expiry   int8                               // the first tick at which the value is absent, or 0 for never
+	index    int8 // of the write that has put the value
+	expiry   int8 // the first tick at which the value is absent, or 0 for never
+	context  serialContext
 	delayed  [maxDelayedProposals]serialOutcome // what has become of the delayed requests
 }
+
+// A serialContext is the state of the client's causal context on a single server.
+type serialContext int8
+
+const (
+	contextUnread serialContext = iota
+	contextCurrent
+	contextOld // a put or delete has followed its read
+)
 
 func (v serialValue) isLive(tick int8) bool { return v.hasValue && (v.expiry == 0 || tick < v.expiry) }
 
@@ -70,16 +80,23 @@ func (v serialValue) outcomeOf(kind *lifetimeWrite, tick int8) serialOutcome {
 	if kind.op == datapath.OpRenew && !v.isLive(tick) {
 		return serialRejected
 	}
+	if kind.hasContext && v.context == contextOld && (kind.op == datapath.OpPut || v.isLive(tick)) {
+		return serialRejected
+	}
 	return serialApplied
 }
 
 // after returns the value after a request that is not rejected.
 func (v serialValue) after(kind *lifetimeWrite, index, tick int8) serialValue {
+	if v.context == contextCurrent && (kind.op == datapath.OpPut || kind.op == datapath.OpDelete) {
+		v.context = contextOld
+	}
+
 	switch kind.op {
 	case datapath.OpGet:
 		return v
 	case datapath.OpDelete:
-		return serialValue{delayed: v.delayed}
+		return serialValue{context: v.context, delayed: v.delayed}
 	case datapath.OpPut:
 		v.hasValue = true
 		v.index = index
@@ -107,7 +124,8 @@ func compareSerialValues(a, b serialValue) int {
 		}
 		return -1
 	}
-	return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.expiry, b.expiry), slices.Compare(a.delayed[:], b.delayed[:]))
+	return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.expiry, b.expiry), cmp.Compare(a.context, b.context),
+		slices.Compare(a.delayed[:], b.delayed[:]))
 }
 
 // internValues reorders its argument.
@@ -253,15 +271,39 @@ func (s *lifetimeSearch) readRegister(st *lifetimeState, coordinator, peer int, 
 	if next.possible != st.possible {
 		visit(next)
 	}
+	s.keepContext(st, own, visit)
+}
+
+// keepContext gives the client the one causal context that all its later writes use, from a read of a chosen value.
+func (s *lifetimeSearch) keepContext(st *lifetimeState, chosen *causal.Object, visit func(lifetimeState)) {
+	shown := s.show(chosen, st.now)
+	if !s.usesContext() || st.clientRead.actual != nil || shown == "" {
+		return
+	}
+
+	var values []serialValue
+	for _, v := range st.possible.list() {
+		if v.isShownAs(shown, st.now) {
+			v.context = contextCurrent
+			values = append(values, v)
+		}
+	}
+
+	next := st.after("the client reads the chosen value")
+	next.clientRead.actual = chosen
+	next.possible = s.internValues(values)
+	s.addDelayedEffects(&next)
+	visit(next)
 }
 
 // runProposal prepares a request on two replicas, and then either completes it on the same two or delays it.
 func (s *lifetimeSearch) runProposal(st *lifetimeState, kind *lifetimeWrite, coordinator, peer int, visit func(lifetimeState)) {
-	if st.left.writes == 0 {
+	if st.left.writes == 0 || kind.hasContext && st.clientRead.actual == nil {
 		return
 	}
 
 	in := st.inputFor(coordinator, kind)
+	in.seen = st.clientRead.actual
 	in.stored = s.join(st.nodes[coordinator].actual, st.nodes[peer].actual)
 	epoch := st.nodes[coordinator].epoch
 
@@ -295,6 +337,7 @@ func (s *lifetimeSearch) createProposal(st *lifetimeState, slot int, visit func(
 
 	in := st.inputFor(coordinator, d.kind)
 	in.stored = d.highest
+	in.seen = st.clientRead.actual
 	in.index = d.index
 	d.proposalResult = s.propose(in)
 	d.tick = st.now

@@ -269,6 +269,10 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put}, kinds: writes{put, del, renew.long()}, budget: budget{writes: 2, rounds: 1, restarts: 1, proposals: 1}},
 		{name: "rivals", isQuick: true, bucket: registers, reaches: gcPurge,
 			prefix: writes{put}, kinds: writes{del, renew}, budget: budget{writes: 2, rounds: 1, proposals: 2}},
+		{name: "context", isQuick: true, growsWhenFull: true, bucket: registers, reaches: gcPurge,
+			prefix: writes{put}, kinds: writes{put, del, put.withContext(), del.withContext()}, budget: budget{writes: 2, rounds: 1}},
+		{name: "context-delayed", bucket: registers, reaches: gcPurge,
+			prefix: writes{put}, kinds: writes{del, renew, put.withContext(), del.withContext()}, budget: budget{writes: 2, rounds: 1, proposals: 1}},
 		{name: "hint", bucket: registers, reaches: gcPurge,
 			prefix: writes{put}, kinds: writes{put, del}, budget: budget{writes: 2, rounds: 1, messages: 1, proposals: 1}},
 	}

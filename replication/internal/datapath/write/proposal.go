@@ -67,6 +67,32 @@ func (m *mutation) propose() (proposal, error) {
 	return p, nil
 }
 
+// checkContext rejects a write to a linearizable key if a put or delete has taken effect since the read that returned its
+// causal context. "Old contexts" in the package comment has the proof.
+func (m *mutation) checkContext(current *causal.Object, live []causal.Sibling) error {
+	req := m.req
+	seen := req.clientContext
+	if m.protocol != ProtocolRegister || seen == nil || req.op == datapath.OpRenew {
+		return nil
+	}
+
+	// A condition on a version says more precisely what the write may replace, and a delete of nothing undoes nothing.
+	if req.namesVersion() || req.isDelete() && len(live) == 0 {
+		return nil
+	}
+
+	// A key without a version, or with only the tombstone that carries its ballot, was never written or has been collected.
+	isCurrent := len(seen.Ops) == 0
+	if current != nil && current.Siblings[0].Op != (causal.OpID{}) {
+		isCurrent = seen.Context.Covers(current.Siblings[0].Dot)
+	}
+	if isCurrent {
+		return nil
+	}
+	return fmt.Errorf("%w: %q in bucket %q has changed since the read that returned the causal context; read it again, or use an update",
+		request.ErrPrecondition, req.key.Key, req.key.Bucket)
+}
+
 func (m *mutation) recordOutcome(register *causal.RegisterState, op causal.OpID) causal.RegisterState {
 	return register.RecordWithCutoff(causal.Outcome{Start: m.req.start, Op: op}, m.now, m.historyCutoff)
 }
