@@ -40,6 +40,7 @@ func randomObject(rng *rand.Rand, policy causal.Policy) (o *causal.Object) {
 			w.RecordsReplaced = true
 		case 8:
 			w.IsExclusive = policy == causal.Siblings && w.Stamp > o.MaxStamp()
+			w.InheritsExpiry = policy == causal.LWW
 		}
 		o = o.Put(w)
 		if rng.IntN(20) == 0 && len(o.Siblings) == 1 && !o.Siblings[0].Tombstone {

@@ -86,6 +86,31 @@
 //
 // losers_test.go tests these rules, and TestSearch_Winners of replication/internal/datapath/write checks both claims.
 //
+// # Inherited expiries
+//
+// A TTL renewal changes the expiry of an LWW object's version in place, and needs no majority. A read-modify-write that has
+// missed it copies the old expiry into a new version, which wins by its timestamp:
+//
+//	n1 and a fallback:  x expires at 10 → renewed until 60
+//	n2 and n3:          x expires at 10 → the update y copies 10
+//
+// Such a version therefore records the origin of its expiry, here x, and the time of the latest renewal that it includes
+// ([InheritedExpiry]). inherited_expiry.go keeps this invariant:
+//
+//	Of the versions that share an origin, the one that wins has the expiry of the latest renewal of any of them.
+//
+// Proof: a version inherits the origin and the latest renewal of the one that it replaces. A Join of two versions with one
+// origin keeps the later version with the later renewal, and a Join of two renewals of one version keeps the later too. Both
+// are maxima, so the order of the merges does not matter. The result is that of a single server on which the renewals follow
+// the updates.
+//
+// A write that sets its own expiry is a new origin, and overrides the renewals of the old one. If it lies between a renewal and
+// an update that has missed both, the update gets either expiry. And a renewal does not apply to an update that has expired
+// and been reclaimed ([Object.Reclaimed]) on every replica that had it, because its value is gone.
+//
+// inherited_expiry_test.go tests these rules, and TestSearch_ValueLifetimes of replication/internal/datapath/write checks the
+// invariant.
+//
 // # Encoding
 //
 // Objects are encoded as follows, on disk and between nodes. n| is a uvarint length prefix, and numbers without a size
@@ -121,5 +146,6 @@
 // Bit 2 of a sibling's flags (format level 8) means that the 8 bytes of [Sibling.CopyOf] follow its timestamp. Bit 3
 // (format level 9) means that those of [Sibling.Replaced] come next. Bit 4 (format level 11) means that a [Lineage]
 // follows them: the distance of its ballot from the timestamp, the counter of its base and, unless that is 0, the 8 bytes of
-// the actor.
+// the actor. Bit 5 (format level 11) adds an [InheritedExpiry]: the actor and the counter of its origin, and the time of its
+// renewal.
 package causal

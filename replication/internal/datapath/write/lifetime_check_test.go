@@ -16,7 +16,8 @@ import (
 //  2. Collection changes no read: the result is that of a cluster that has never collected.
 //  3. Writes that majorities have acknowledged in sequence have the same result as on a single server, if their contexts
 //     come from replicas that had every acknowledged write.
-//  4. Among concurrent writes, a removed value never returns, and the latest write or renewal is not lost.
+//  4. Among concurrent writes, a removed value never returns, and the latest write or renewal is not lost. A key that has
+//     only updates and renewals expires as the latest renewal has set.
 //  5. A folded counter never returns. The replica that folds it has seen its actor's last entry, and every duplicate of
 //     its increment.
 //  6. An update with a causal context is applied only where every entry that its client has read is known.
@@ -58,6 +59,8 @@ func (s *lifetimeSearch) violation(st *lifetimeState) string {
 			return "a removed value returns"
 		case s.losesLatestRenewal(st, all, tick):
 			return "the latest renewal is lost"
+		case st.latestRenewal != nil && (shown == "") != (s.show(st.latestRenewal, tick) == ""):
+			return "an update undoes a renewal"
 		case s.losesLatestWrite(st, shown, tick):
 			return "the latest write is lost"
 		}
@@ -123,6 +126,10 @@ func (st *lifetimeState) showsRemovedValue(shown string) bool {
 	return false
 }
 
+func (s *lifetimeSearch) hasOnlyRenewalsAndUpdates() bool {
+	return !slices.ContainsFunc(s.kinds, func(w *lifetimeWrite) bool { return !w.isUpdate && w.op != datapath.OpRenew })
+}
+
 // losesLatestRenewal reports whether the value that the latest write has renewed is still stored, but expires earlier.
 func (s *lifetimeSearch) losesLatestRenewal(st *lifetimeState, all lifetimePair, tick int8) bool {
 	if st.latestObject == nil || st.latestKind.op != datapath.OpRenew || !all.uncollected.Shares(st.latestObject) {
@@ -132,7 +139,8 @@ func (s *lifetimeSearch) losesLatestRenewal(st *lifetimeState, all lifetimePair,
 }
 
 // losesLatestWrite reports whether the latest write's value disappears earlier than on its coordinator. An update without
-// a TTL is exempt if it expires with its document, to which a concurrent write may have given another expiry.
+// a TTL is exempt if it expires with its document, to which a concurrent write may have given another expiry. So is a put
+// that copies an expiry.
 func (s *lifetimeSearch) losesLatestWrite(st *lifetimeState, shown string, tick int8) bool {
 	if st.latestObject == nil {
 		return false
@@ -141,7 +149,7 @@ func (s *lifetimeSearch) losesLatestWrite(st *lifetimeState, shown string, tick 
 	kind := st.latestKind
 	inheritsExpiry := s.bucket.TTLScope == ring.TTLScopeDocument && kind.op == datapath.OpMerge && kind.ttl == 0
 	name := nameOfWrite(st.written - 1)
-	return !inheritsExpiry && strings.Contains(s.show(st.latestObject, tick), name) && !strings.Contains(shown, name)
+	return !inheritsExpiry && !kind.isUpdate && strings.Contains(s.show(st.latestObject, tick), name) && !strings.Contains(shown, name)
 }
 
 // registerViolation also checks the value that a further read of each majority would choose.

@@ -73,6 +73,7 @@ type lifetimeFacts struct {
 	serial                *causal.Object // the key on a single server that never restarts or collects
 	latestObject          *causal.Object // what the latest write of a sloppy scope has stored
 	latestKind            *lifetimeWrite
+	latestRenewal         *causal.Object // what that has stored, if the scope has only renewals and updates
 	removedNames          uint8          // has a bit for each of lifetimeNames whose value has been removed
 	hasMissedEntry        bool           // an update's coordinator has lacked an entry that its client had read
 	beforeFold, afterFold *causal.Object // on the replica that has folded last

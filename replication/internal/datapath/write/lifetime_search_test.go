@@ -81,6 +81,7 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 		put   = &lifetimeWrite{op: datapath.OpPut, body: `{"f":"$"}`}
 		del   = &lifetimeWrite{op: datapath.OpDelete}
 		loser = lifetimeWrite{op: datapath.OpPut, body: `"lost"`}.rival()
+		edit  = &lifetimeWrite{op: datapath.OpPut, body: `{"f":"$"}`, isUpdate: true}
 		renew = &lifetimeWrite{op: datapath.OpRenew}
 		touch = &lifetimeWrite{op: datapath.OpMerge, body: `{}`}
 		add   = &lifetimeWrite{op: datapath.OpMerge, body: `{"set":{"$":"$"}}`}
@@ -131,6 +132,12 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put.short()}, kinds: writes{put.short(), del, renew.short(), renew.long(), renew}, budget: budget{writes: 2, ticks: 1, rounds: 1, reclaims: 1}},
 		{name: "lww-renewals", isQuick: true, bucket: lww, isSloppy: true, reaches: gcReclaim,
 			prefix: writes{put.short()}, kinds: writes{renew.short(), renew.long(), renew}, budget: budget{writes: 3, ticks: 1, rounds: 1, reclaims: 1}},
+		{name: "lww-updates", isQuick: true, growsWhenFull: true, bucket: lww, isSloppy: true,
+			prefix: writes{put.short()}, kinds: writes{edit, renew.short(), renew.long(), renew}, budget: budget{writes: 3}},
+		{name: "lww-updates-expiry", bucket: lww, isSloppy: true, reaches: gcPurge,
+			prefix: writes{put.short()}, kinds: writes{edit, renew.short(), renew.long()}, budget: budget{writes: 3, ticks: 1, rounds: 1}},
+		{name: "lww-updates-puts", bucket: lww, reaches: gcPurge,
+			prefix: writes{put.short()}, kinds: writes{edit, put.short(), del, renew.long()}, budget: budget{writes: 3, ticks: 1, rounds: 1, failovers: 1}},
 		{name: "lww-failover", isQuick: true, growsWhenFull: true, bucket: lww, reaches: gcPurge,
 			prefix: writes{put.short()}, kinds: writes{put.short(), del, renew.short(), renew.long()}, budget: budget{writes: 2, ticks: 1, rounds: 1, failovers: 1}},
 

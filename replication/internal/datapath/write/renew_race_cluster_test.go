@@ -128,6 +128,45 @@ func TestUpdate_RenewalBetweenPhases(t *testing.T) {
 	})
 }
 
+// A primary and a fallback acknowledge a renewal, while the other primaries accept an update. The new value has the renewed
+// expiry once the network has healed, whichever of the two reaches a replica first, and keeps its bytes.
+func TestUpdate_RenewalAcrossPartition(t *testing.T) {
+	for name, tc := range renewalCases {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+				key, nodes := c.CreateBucketAndKey(t, ring.PolicyLWW)
+				p, fallbacks := nodes[:3], nodes[3:]
+				minority, majority := []*nodetest.Node{p[0], fallbacks[0]}, []*nodetest.Node{p[1], p[2], fallbacks[1]}
+				value := strings.Repeat("v", 64<<10) // too large to be cached with the metadata
+				putEverywhere(t, p[0], key, value, tc.before)
+
+				c.SplitNetwork(minority, majority)
+				p[0].MustRenew(t, key, tc.renewed)
+				renewedAt := time.Now()
+				appendAround(t, p[1], key, func() {})
+				appendAround(t, p[2], key, func() {})
+
+				// This replica meets the renewal without the help of a read, which would bring the value along.
+				storeAt(t, key, must.Get(p[0].Store.Read(t.Context(), key))(t), p[2])
+				for _, n := range minority {
+					c.HealAround(n, majority...)
+				}
+				time.Sleep(10*time.Minute - time.Since(renewedAt))
+
+				for _, n := range p {
+					stored := must.Get(n.Store.Read(t.Context(), key))(t)
+					if live := stored.Live(time.Now().UnixMilli()); len(live) != 1 || string(live[0].Value) != value+"++" {
+						t.Fatalf("%s has %d live values, want the updated one", n.Host, len(live))
+					}
+				}
+				if _, left := p[0].ValueAndTTL(t, key.Bucket, key.Key); left != max(tc.renewed-10*time.Minute, 0) {
+					t.Errorf("the TTL is %v, want ten minutes less than %v", left, tc.renewed)
+				}
+			})
+		})
+	}
+}
+
 // The value's old expiry passes between the read and the write. The update starts from nothing, unless a renewal
 // has kept the value alive; and it does not revive a value that a renewal has let expire.
 func TestUpdate_ValueExpiresMeanwhile(t *testing.T) {
