@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"io"
@@ -14,10 +15,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
 	"github.com/hengedb/henge/jepsen/cluster"
@@ -116,6 +119,34 @@ func TestForeignPage_Node(t *testing.T) {
 	for _, address := range []string{n.Addrs().HTTP, mounted.Listener.Addr().String()} {
 		b.wantReads(foreignHost, address, "")
 		b.wantReads(trustedHost, address, "rebinding listing script image frame existence")
+	}
+}
+
+// A read by a foreign name is rejected in each transport of a node's port.
+func TestForeignName_AllTransports(t *testing.T) {
+	n := must.Get(henge.OpenInMemory(t.Context(), henge.Options{HTTP: "127.0.0.1:0"}))(t)
+	t.Cleanup(func() { must.Do(t, n.Close()) })
+
+	const get = "GET /v1/buckets/default/keys/k HTTP/1.1\r\nHost: " + foreignHost + "\r\n"
+	frame := wire.AppendFrame(nil, 1, false, func(b []byte) []byte { return append(b, get+"\r\n"...) })
+	for transport, input := range map[string]string{
+		"fast path": get + "\r\n",
+		"net/http":  get + "Connection: close\r\n\r\n",
+		"frames":    wire.Upgrade + string(frame),
+	} {
+		conn := must.Get(net.Dial("tcp", n.Addrs().HTTP))(t)
+		must.Do(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+		must.Get(io.WriteString(conn, input))(t)
+
+		// The first closing brace after the code ends the problem document.
+		var response string
+		for reader := bufio.NewReader(conn); !strings.Contains(response, `"code"`); {
+			response += must.Get(reader.ReadString('}'))(t)
+		}
+		must.Do(t, conn.Close())
+		if !strings.Contains(response, `"cross_origin"`) {
+			t.Errorf("%s: got %q, want cross_origin", transport, response)
+		}
 	}
 }
 
