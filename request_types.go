@@ -24,7 +24,8 @@ import (
 //	    Conflicts bool
 //	    // ForUpdate announces that a conditional write of the key will follow, as in Update. While the key is contended, the
 //	    // read then waits up to a quarter of a second for the writes of the clients that have read before it. Unless R is
-//	    // set, it reads a majority if the bucket's writes need one.
+//	    // set, it reads a majority if the bucket's writes need one. If it fails with ErrNoReplica because only fallbacks
+//	    // have responded, the error also matches ErrNotFound, so that an update that can merge proceeds.
 //	    ForUpdate bool
 //	    // UpdateAge is the time since the update began, which Update sets. Older updates read first. If it is positive, a
 //	    // ForUpdate read whose turn has not come in time fails with ErrContended, and should be repeated at once.

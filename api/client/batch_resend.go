@@ -109,7 +109,8 @@ func (r *batchRound) isRetryable(i int) bool {
 	if err == nil || isCallError(err) {
 		return false
 	}
-	maySucceed := request.Retryable(err) || r.items[i].Get != "" && r.plan.mayReachReplica(err, r.topo.replicasOf(r.bucket, r.items[i].Get))
+	isUnconfirmedMiss := errors.Is(err, request.ErrNoReplica) && r.results[i].Value.Answers.Got > 0 // other fallbacks would miss too
+	maySucceed := request.Retryable(err) && !isUnconfirmedMiss || r.items[i].Get != "" && r.plan.mayReachReplica(err, r.topo.replicasOf(r.bucket, r.items[i].Get))
 	return maySucceed && !r.isReadBeforeWrite(i)
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -23,7 +24,7 @@ func TestNextResend(t *testing.T) {
 		noQuorum    = &request.QuorumError{Outcome: request.Unknown}
 		overload    = request.ErrOverload
 		expired     = request.ErrAttemptExpired
-		unconfirmed = fmt.Errorf("%w: %w", request.ErrNotFound, request.ErrNoReplica)
+		unconfirmed = fmt.Errorf("%w, so the key may exist", request.ErrNoReplica)
 	)
 
 	for name, tc := range map[string]struct {
@@ -124,7 +125,11 @@ func TestNextResend(t *testing.T) {
 		}
 		for i, err := range tc.errs {
 			r.part = append(r.part, i)
-			r.results = append(r.results, request.BatchResult{Err: err})
+			result := request.BatchResult{Err: err}
+			if errors.Is(err, unconfirmed) {
+				result.Value.Answers = request.Answers{Got: 2, Need: 2}
+			}
+			r.results = append(r.results, result)
 		}
 
 		got := nextResend(r)

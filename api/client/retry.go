@@ -369,7 +369,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	cl.updateHealth(t.node, p)
 	cl.c.checkIfCutOff(t.node, p)
 
-	if p.Retryable {
+	if p.Retryable && !a.reply.isUnconfirmedMiss(p) {
 		return nil, false, nil
 	}
 
@@ -377,7 +377,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 
-	// A fallback's "not found" is the result of a read only if the client cannot reach the key's replicas either.
+	// A miss among the fallbacks ends a read only if the client cannot reach the key's replicas either.
 	if !cl.op.write && cl.mayReachReplica(p, cl.replicas) && len(cl.attempts) < cl.attemptLimit() {
 		cl.recordUnreached(cl.replicas)
 		return nil, false, nil

@@ -112,7 +112,7 @@ const (
 // The most commonly handled errors. Test for them with [errors.Is].
 var (
 	ErrNotFound       = request.ErrNotFound       // the key has no value
-	ErrNoReplica      = request.ErrNoReplica      // no primary replica responded, so the key may exist despite ErrNotFound
+	ErrNoReplica      = request.ErrNoReplica      // no primary replica responded, so the key may exist
 	ErrBadKey         = request.ErrBadKey         // the key is empty, too long, "." or ".."
 	ErrPrecondition   = request.ErrPrecondition   // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
 	ErrWriteConflict  = request.ErrWriteConflict  // a conditional write may be stored, but may have lost a race
@@ -176,8 +176,8 @@ var (
 // nothing. Test for your own errors with errors.Is first.
 func OutcomeOf(err error) request.Outcome { return request.OutcomeOf(err) }
 
-// IsAbsent reports whether the key's replicas have responded that it has no value. [ErrNotFound] alone does not show
-// that; see [ErrNoReplica].
+// IsAbsent reports whether the key's replicas have responded that it has no value. It differs from a test for
+// [ErrNotFound] only after a read with ReadOptions.ForUpdate.
 func IsAbsent(err error) bool { return request.IsAbsent(err) }
 
 // Retryable reports whether the request that returned err may succeed later. Repeat a write only through kv.Retry.

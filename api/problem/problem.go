@@ -32,7 +32,7 @@ type Problem struct {
 	Outcome   request.Outcome `json:"outcome,omitempty"` // whether a failed write may have been stored
 	Retryable bool            `json:"retryable"`         // the same request may succeed later or on another node
 	Field     string          `json:"field,omitempty"`
-	NoReplica bool            `json:"no_replica,omitempty"` // only fallbacks responded, so the key may exist
+	NoReplica bool            `json:"no_replica,omitempty"` // no primary responded, so the key may exist
 	NotFound  bool            `json:"not_found,omitempty"`  // a precondition failed because the key has no value
 	Final     bool            `json:"final,omitempty"`      // no attempt with this idempotency key has taken effect or ever will
 	Acks      *int            `json:"acks,omitempty"`       // set only for quorum failures

@@ -134,14 +134,15 @@ func TestDecode_UndecidedError(t *testing.T) {
 	}
 }
 
-// A miss that only fallbacks reported keeps the code not_found, and also matches ErrNoReplica.
+// A 404 for a miss that only fallbacks reported is decoded like the 503 of other reads, because the key may exist.
 func TestDecode_NotFoundOnFallbacks(t *testing.T) {
-	_, got := roundTrip(t, fmt.Errorf("%w: %w", request.ErrNotFound, request.ErrNoReplica))
-	if got.Code != "not_found" || got.Status != http.StatusNotFound || !got.NoReplica {
-		t.Errorf("encoded as %+v", got.Problem)
+	miss := fmt.Errorf("%w: %w", request.ErrNotFound, request.ErrNoReplica)
+	if p := problem.Of(miss); p.Code != "not_found" || p.Status != http.StatusNotFound || !p.NoReplica {
+		t.Errorf("encoded as %+v", p)
 	}
-	if !errors.Is(got, request.ErrNotFound) || !errors.Is(got, request.ErrNoReplica) {
-		t.Errorf("decoded as %v", got)
+	got := problem.As(problem.Of(miss))
+	if got.Status != http.StatusServiceUnavailable || errors.Is(got, request.ErrNotFound) || !errors.Is(got, request.ErrNoReplica) {
+		t.Errorf("decoded as %+v", got.Problem)
 	}
 	if _, plain := roundTrip(t, request.ErrNotFound); plain.NoReplica || errors.Is(plain, request.ErrNoReplica) {
 		t.Errorf("plain ErrNotFound decoded as %+v", plain.Problem)

@@ -87,7 +87,7 @@ func FailureCode(err error) string {
 	switch {
 	case err == nil, errors.Is(err, context.Canceled):
 		return ""
-	case errors.Is(err, request.ErrNoReplica): // also matches ErrNotFound
+	case errors.Is(err, request.ErrNoReplica): // after the read of an update, it also matches ErrNotFound
 		return request.CodeOf(request.ErrNoReplica)
 	case request.Retryable(err):
 		return request.CodeOf(err)

@@ -77,8 +77,8 @@ var ErrLinearizable = errors.New("the bucket is linearizable, so it needs a majo
 // ErrSiblings means that a key has several concurrent values where the caller expects one. Nodes never send it.
 var ErrSiblings = errors.New("key has siblings")
 
-// IsAbsent reports whether the key's replicas have responded that it has no value. ErrNotFound alone does not show
-// that, because it is also returned, together with ErrNoReplica, if only fallbacks have responded.
+// IsAbsent reports whether the key's replicas have responded that it has no value. It differs from a test for
+// ErrNotFound only after a read with ReadOptions.ForUpdate.
 func IsAbsent(err error) bool { return errors.Is(err, ErrNotFound) && !errors.Is(err, ErrNoReplica) }
 
 // Outcome states whether a write was stored. A write that returned an error may have been stored nevertheless; see

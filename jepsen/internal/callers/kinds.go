@@ -2,7 +2,6 @@ package callers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 
@@ -100,10 +99,7 @@ func get(ctx context.Context, b kv.ExtendedBucket, ops []*model.Operation, _ hen
 
 // readFailure returns the error of a get, or nil if that shows the key to be absent.
 func readFailure(err error) error {
-	switch {
-	case errors.Is(err, henge.ErrNoReplica): // the key may exist, so this is no result yet
-		return henge.ErrNoReplica
-	case errors.Is(err, henge.ErrNotFound):
+	if henge.IsAbsent(err) {
 		return nil
 	}
 	return err

@@ -251,7 +251,7 @@ func sendPipeline(c *session) {
 	c.sendCommands(commands, ops, 0)
 }
 
-// sendTransaction wraps a pipeline in MULTI. A transaction is not atomic, so its commands are checked like a pipeline's.
+// sendTransaction wraps a pipeline in MULTI. Its commands are checked like a pipeline's, which promises less.
 func sendTransaction(c *session) {
 	commands, ops := c.drawCommands()
 	commands = slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})

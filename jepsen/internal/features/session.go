@@ -233,6 +233,10 @@ func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions
 	})
 	c.finish(o, err)
 
+	hasOnlyFallbacks := value.Answers.Got > 0 && value.Answers.Primary == 0
+	if hasOnlyFallbacks && errors.Is(err, henge.ErrNotFound) && !options.ForUpdate {
+		c.AddAnomaly("phantom", o, "%v reported the key as absent, although no primary had responded", o)
+	}
 	if o.IsOK() {
 		c.observe(o, value)
 	}

@@ -107,7 +107,9 @@ func (c *Client) Get(ctx context.Context, n Node, key string, o request.ReadOpti
 	node := n.Process()
 	op := c.recordInvocation(n, history.Op{F: history.Get, Key: key, Strict: o.Strict == request.On})
 	value, err := node.Get(ctx, c.bucket, key, o)
-	if errors.Is(err, request.ErrNotFound) {
+
+	// A miss among the fallbacks is the result of a sloppy quorum like any other, and has a context for the next write.
+	if errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrNoReplica) && value.Answers.Got > 0 {
 		err = nil
 	}
 	op.Values, op.Dots = valuesAndDots(value)
