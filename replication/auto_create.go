@@ -12,6 +12,7 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -57,6 +58,9 @@ func (b *bucketCreator) create(ctx context.Context, name string, timeout time.Du
 	started := b.clock.Now()
 	maxWait := timeout
 	before := b.agent.ClusterState()
+	if err := datapath.CheckAutoCreate(before, name, ring.PolicySiblings); err != nil {
+		return err
+	}
 	if canExtend {
 		maxWait = max(timeout, maxBucketWait)
 	}
@@ -72,8 +76,8 @@ func (b *bucketCreator) create(ctx context.Context, name string, timeout time.Du
 			err = cmp.Or(err, b.lifecycle.ContextErr(ctx))
 		}
 		switch {
-		case err == nil:
-			return nil
+		case err == nil, errors.Is(err, request.ErrNoBucket):
+			return err
 		case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) &&
 			(b.clock.Now().Sub(started) < timeout || hadVoterQuorum(err) || b.agent.ClusterState() != before || b.agent.ExpectsDecision()):
 		default:
@@ -152,7 +156,7 @@ func (b *bucketCreator) addPending(state *ring.State) (*ring.State, error) {
 	names = slices.Compact(names)
 	var missing []ring.Bucket
 	for _, name := range names {
-		if _, exists := state.Bucket(name); !exists {
+		if _, exists := state.Bucket(name); !exists && state.CanAutoCreate(name, ring.PolicySiblings) {
 			missing = append(missing, ring.Bucket{Name: name, Policy: ring.PolicySiblings})
 		}
 	}
@@ -231,13 +235,16 @@ func (b *bucketCreator) finishProposal(state *ring.State, err error) bool {
 	return b.proposing
 }
 
+// notifyLocked ends the wait for each bucket that the state lists or forbids, and for all others if err is not nil.
 func (b *bucketCreator) notifyLocked(state *ring.State, err error) {
-	maps.DeleteFunc(b.remote, func(name string, _ bool) bool { return hasBucket(state, name) })
+	maps.DeleteFunc(b.remote, func(name string, _ bool) bool {
+		return hasBucket(state, name) || datapath.CheckAutoCreate(state, name, ring.PolicySiblings) != nil
+	})
 	maps.DeleteFunc(b.pending, func(name string, bucket *pendingBucket) bool {
 		if !hasBucket(state, name) {
-			bucket.err = err
+			bucket.err = cmp.Or(datapath.CheckAutoCreate(state, name, ring.PolicySiblings), err)
 		}
-		done := hasBucket(state, name) || err != nil
+		done := hasBucket(state, name) || bucket.err != nil
 		if done {
 			close(bucket.done)
 		}

@@ -310,6 +310,8 @@ func TestRestore_RecreatedBucket(t *testing.T) {
 	s.run(exit.OK, "merge", "alice", "--bucket", "carts", "--inc", "apples=1")
 	s.run(exit.OK, "backup", dir)
 	s.run(exit.OK, "bucket", "drop", "carts", "--yes")
+	wantContains(t, "put", s.run(exit.NotFound, "put", "bob", "{}", "--bucket", "carts").err, "was dropped", "henge bucket create carts")
+	s.run(exit.OK, "bucket", "create", "carts")
 	s.run(exit.OK, "put", "bob", "{}", "--bucket", "carts")
 	s.run(exit.Conflict, "restore", dir)
 	s.run(exit.NotFound, "get", "alice", "--bucket", "carts")
@@ -329,15 +331,15 @@ func TestRestore_RecreatedBucket(t *testing.T) {
 	s.wantValue("plain", "alice", `{"apples":1}`)
 }
 
-// Restore applies the backup's settings to an auto-created bucket, but keeps settings that somebody chose.
+// Restore applies the backup's settings to a bucket that has the defaults, but keeps settings that somebody chose.
 func TestRestore_ExistingBucketSettings(t *testing.T) {
 	s, dir := startNode(t), t.TempDir()
 	s.run(exit.OK, "bucket", "create", "b", "--ttl", "24h", "--require-context", "--sync=false")
 	s.run(exit.OK, "backup", dir)
 	s.run(exit.OK, "bucket", "drop", "b", "--yes")
-	s.run(exit.OK, "put", "k", "v", "--bucket", "b")
+	s.run(exit.OK, "bucket", "create", "b")
 	s.run(exit.OK, "restore", dir)
-	wantContains(t, "auto-created", s.run(exit.OK, "bucket", "show", "b").out, "24h", "required")
+	wantContains(t, "defaults", s.run(exit.OK, "bucket", "show", "b").out, "24h", "required")
 
 	s.run(exit.OK, "bucket", "set", "b", "--ttl", "7h", "--require-context=false", "--sync", "--owner", "me")
 	warning := s.run(exit.OK, "restore", dir).err
