@@ -102,11 +102,13 @@ type queuedBucket struct {
 	updater
 }
 
+// Put implements request.Keys.
 func (q queuedBucket) Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	o.OneWinner = !q.canMerge
 	return q.Handle.Put(ctx, key, value, o)
 }
 
+// Delete is like Put.
 func (q queuedBucket) Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error) {
 	o.OneWinner = !q.canMerge
 	return q.Handle.Delete(ctx, key, o)

@@ -73,7 +73,7 @@
 // replaced anyway. That version may be a loser itself, but timestamps rise along such a chain, so it ends.
 //
 // Claim 2: a key that has only exclusive writes shows at most one value. None of its versions has replaced an ordinary
-// value, so the latest hides all others. The same holds if they all descend from one put.
+// value, so the latest hides all others. The same holds if they all descend from one version of a put.
 //
 // [Lineage.Base] sums up the ordinary values in one dot, so the test can fail although the invariant would allow it, and
 // the loser then remains a sibling. An ordinary write inherits the lineage of what it replaces, so that a put or delete

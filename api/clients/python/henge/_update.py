@@ -44,7 +44,8 @@ class Update:
         client = requests.client
         client._reset_after_fork()
         is_alone = not requests.share_updates
-        options = (requests.raw, requests.can_merge, requests.read_params, requests.write_params, self._expiry, is_alone)
+        params = (requests.read_params, requests.write_params)
+        options = (requests.raw, requests.can_merge, params, self._expiry, is_alone)
         key = wire.encode_key(self._key)
         place = client._updates.join(requests.name, key, options, can_cancel=client._is_async, is_alone=is_alone)
 
