@@ -5,7 +5,7 @@ import "context"
 type derivedConditionKey struct{}
 
 // WithDerivedCondition returns a context for a write whose IfMatch a server has derived from a read, for example to
-// evaluate If-Unmodified-Since. A second copy of the client's request can derive another ETag, so a linearizable bucket
+// evaluate a list of ETags. A second copy of the client's request can derive another ETag, so a linearizable bucket
 // must record the write's rejection to make it final.
 func WithDerivedCondition(ctx context.Context) context.Context {
 	return context.WithValue(ctx, derivedConditionKey{}, true)
