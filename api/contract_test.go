@@ -174,6 +174,10 @@ func checkContract(t *testing.T, r *http.Request, response *testResponse) {
 		checkProblemCode(t, r, response, http.StatusNotFound, "no_route")
 		return
 	}
+	if method := r.Header.Get("Henge-Method"); method != "" && r.Method == http.MethodPost && item.Post == nil {
+		r = r.Clone(r.Context()) // the document describes it under the method that it stands for
+		r.Method = method
+	}
 	op := item.GetOperation(r.Method)
 	if op == nil {
 		checkProblemCode(t, r, response, http.StatusMethodNotAllowed, "method_not_allowed")

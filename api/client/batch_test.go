@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -150,7 +151,7 @@ func TestBatch_SplitPreservesKeyOrder(t *testing.T) {
 			if r.ContentLength > 10_000 {
 				time.Sleep(100 * time.Millisecond)
 				hasServedFirstPart.Store(true)
-			} else if r.Method == http.MethodPost && r.ContentLength > 0 {
+			} else if client.MethodOf(r) == http.MethodPost && r.ContentLength > 0 {
 				time.Sleep(time.Millisecond)
 				if !hasServedFirstPart.Load() {
 					t.Error("the second part arrived before the first had its response")

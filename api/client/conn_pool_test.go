@@ -80,7 +80,7 @@ func echoKey(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Sscanf(key, "%d-%d", &n, &size) // other keys get size 0
 	w.Header().Set("Henge-Cluster", "c")
 	w.Header().Set("Henge-Siblings", "1")
-	if r.Method == http.MethodPut {
+	if MethodOf(r) == http.MethodPut {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || !bytes.HasPrefix(body, []byte(key)) {
 			w.WriteHeader(http.StatusInternalServerError)
@@ -121,7 +121,7 @@ func testMultiplexing(t *testing.T, secure bool) {
 	byConn, arrived, begun := make(map[string]int), 0, make(chan struct{}) // counts each caller's first put by connection
 	c := newDiscoveredClient(t, serveFront(t, secure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var n int
-		if _, err := fmt.Sscanf(path.Base(r.URL.Path), "%d-", &n); err == nil && r.Method == http.MethodPut && n%each == 0 {
+		if _, err := fmt.Sscanf(path.Base(r.URL.Path), "%d-", &n); err == nil && MethodOf(r) == http.MethodPut && n%each == 0 {
 			mu.Lock()
 			byConn[r.RemoteAddr]++
 			if arrived++; arrived == callers {

@@ -1,12 +1,18 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
+
+	"github.com/hengedb/henge/api/wire"
 )
 
 var ErrMalformedResponse = errMalformedResponse
+
+// MethodOf returns the method that a request has, or stands for.
+func MethodOf(r *http.Request) string { return cmp.Or(r.Header.Get(wire.Method), r.Method) }
 
 // DialFrames enables framed connections over an in-memory network, for a client with a custom HTTP client.
 func (c *Client) DialFrames(dial func(ctx context.Context, network, addr string) (net.Conn, error)) {

@@ -153,7 +153,7 @@ func TestFaultyNode_ShortDeadlines(t *testing.T) {
 		began := time.Now()
 		var served atomic.Int32
 		paused := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodPut && time.Since(began) > 20*time.Second {
+			if client.MethodOf(r) == http.MethodPut && time.Since(began) > 20*time.Second {
 				served.Add(1)
 			}
 			time.Sleep(20*time.Second - time.Since(began))

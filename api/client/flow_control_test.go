@@ -242,7 +242,7 @@ func TestRetryBudget_LimitsHedges(t *testing.T) {
 			nodes := make([]http.Handler, 3)
 			for i := range nodes {
 				nodes[i] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if r.Method == http.MethodPut {
+					if client.MethodOf(r) == http.MethodPut {
 						requests.Add(1)
 					}
 					if i < tc.stalledNodes {
@@ -272,7 +272,7 @@ func TestUpload_StalledNodeIsLeft(t *testing.T) {
 			if asksForTime(r) && r.ContentLength > 0 {
 				t.Error("the request for the cluster time has a body")
 			}
-			if r.Method != http.MethodPut || uploads.Add(1) > 1 {
+			if client.MethodOf(r) != http.MethodPut || uploads.Add(1) > 1 {
 				node.ServeHTTP(w, r)
 				return
 			}

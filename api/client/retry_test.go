@@ -60,7 +60,7 @@ func (s *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Henge-Need", "1")
 	h.Set("Henge-Siblings", "1")
 	h.Set("Henge-Answers", "1/1; primary=1")
-	if r.Method == http.MethodPut {
+	if client.MethodOf(r) == http.MethodPut {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

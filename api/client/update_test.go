@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
@@ -255,7 +256,7 @@ func TestUpdate_DefiniteOutcome(t *testing.T) {
 			// A proxy fails the first put, after another client has written more than an ordinary key remembers.
 			puts := 0
 			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				isPut := r.Method == http.MethodPut && !asksForTime(r)
+				isPut := client.MethodOf(r) == http.MethodPut && !asksForTime(r)
 				if isPut {
 					puts++
 				}
@@ -300,7 +301,7 @@ func TestBatch_RetryInLinearizableBucket(t *testing.T) {
 
 			var isRetry atomic.Bool
 			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodPost || asksForTime(r) || isRetry.Swap(true) {
+				if client.MethodOf(r) != http.MethodPost || asksForTime(r) || isRetry.Swap(true) {
 					node.Handler().ServeHTTP(w, r)
 					return
 				}

@@ -152,6 +152,8 @@ var seedRequests = []string{
 	"GET /keys/a HTTP/1.1\r\nHost: x\r\nA: b\r\n folded\r\n\r\n", "GET /keys/a HTTP/1.1\r\nHost: x\r\nA: \x01\r\n\r\n", "GET /keys/a HTTP/1.1\r\nHost: x/\r\n\r\n",
 	"GET /keys/a HTTP/1.1\nHost: x\n\n", "\r\nGET /keys/a HTTP/1.1\r\nHost: x\r\n\r\n", "GET http://y/keys/a HTTP/1.1\r\nHost: x\r\n\r\n", "GET /keys/a", "", "HEAD /keys/a HTTP/1.1\r\nHost: x\r\n\r\n00",
 	"GET /keys/a HTTP/1.1\r\nHost: x\r\nPragma: no-cache\r\nA_b: c\r\n\r\n", "GET /keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+	"POST /keys/a HTTP/1.1\r\nHost: x\r\nHenge-Method: PUT\r\nContent-Length: 1\r\n\r\nvPOST /keys/a HTTP/1.1\r\nHost: x\r\n\r\n",
+	"POST /keys/a HTTP/1.1\r\nHost: x\r\nHenge-Method: DELETE\r\n\r\n\r\nGET /keys/a HTTP/1.1\r\nHost: x\r\n\r\n",
 }
 
 // Neither the client nor the handler can distinguish the fast path from net/http.
@@ -178,6 +180,7 @@ func TestParseRequest_CommonClients(t *testing.T) {
 		"Go":              "PUT /keys/a HTTP/1.1\r\nHost: [::1]:7480\r\nUser-Agent: Go-http-client/1.1\r\nContent-Length: 5\r\nAccept-Encoding: gzip\r\n\r\nvalue",
 		"Go in compose":   "GET /keys/a HTTP/1.1\r\nHost: henge_1:8080\r\n\r\n",
 		"Python requests": "DELETE /keys/a HTTP/1.1\r\nHost: n1\r\nUser-Agent: python-requests/2.32.3\r\nAccept-Encoding: gzip, deflate\r\nAccept: */*\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n",
+		"Henge's Python":  "POST /keys/a HTTP/1.1\r\nUser-Agent: henge-python\r\nHost: n1\r\nHenge-Method: PUT\r\nContent-Length: 5\r\n\r\nvalue",
 		"Node fetch":      "GET /keys/a HTTP/1.1\r\nhost: n1:7480\r\nconnection: keep-alive\r\naccept: */*\r\naccept-language: *\r\nsec-fetch-mode: cors\r\nuser-agent: node\r\naccept-encoding: gzip, deflate\r\n\r\n",
 	} {
 		if _, used, v := parseRequest([]byte(input), &inbound.Request{}, func(string) bool { return true }); v != parseComplete || used != len(input) {

@@ -69,6 +69,9 @@ func parseRequest(b []byte, template *inbound.Request, acceptsTarget func(target
 	if used > len(b) {
 		return nil, 0, parseIncomplete
 	}
+	if r.Method == http.MethodPost && used < len(b) && (b[used] == '\r' || b[used] == '\n') {
+		return nil, 0, parseUnsupported // net/http skips line breaks after a POST, but only if it has served that
+	}
 	r.Body = http.NoBody
 	if r.ContentLength > 0 {
 		r.body.Reset(b[end+4 : used])
@@ -82,7 +85,7 @@ func (r *parsedRequest) parseRequestLine(line string, acceptsTarget func(target 
 	method, rest, _ := strings.Cut(line, " ")
 	target, version, _ := strings.Cut(rest, " ")
 	switch method {
-	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodPatch:
+	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodPatch, http.MethodPost:
 	default:
 		return false
 	}
@@ -121,6 +124,9 @@ func (r *parsedRequest) parseHeaders(fields string) bool {
 		}
 	}
 
+	if r.Method == http.MethodPost { // only as a put or delete, because other responses may be streams
+		return r.Host != "" && r.Header.Values(wire.Method) != nil
+	}
 	mayHaveBody := r.Method == http.MethodPut || r.Method == http.MethodPatch
 	return r.Host != "" && (mayHaveBody || r.ContentLength == 0)
 }

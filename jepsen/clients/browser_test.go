@@ -90,7 +90,7 @@ func TestBrowser_Burst(t *testing.T) {
 		case err != nil:
 		case response.StatusCode == http.StatusRequestTimeout:
 			status408.Add(1)
-		case r.Method == http.MethodPut:
+		case r.Method == http.MethodPost:
 			puts.Add(1)
 		case r.Method == http.MethodGet && response.StatusCode == http.StatusOK:
 			reads.Add(1)

@@ -38,8 +38,20 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// nginx is a proxy with the configuration in docs/deploy.md.
+// defaultNginxConfig sets nothing but the addresses and TLS.
+const defaultNginxConfig = `
+upstream henge { server 10.0.0.1:7420; server 10.0.0.2:7420; server 10.0.0.3:7420; }
+server {
+    listen 443 ssl;
+    ssl_certificate /etc/nginx/site.pem;
+    ssl_certificate_key /etc/nginx/site.key;
+    location / { proxy_pass https://henge; }
+}
+`
+
+// nginx is a proxy, which has the configuration in docs/deploy.md unless a test replaces it.
 type nginx struct {
+	config      string
 	dir         string // replaces /etc/nginx
 	certificate tls.Certificate
 	certPEM     []byte
@@ -63,6 +75,8 @@ func newNginx(t *testing.T) *nginx {
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))(t)})
 
 	n := &nginx{dir: t.TempDir(), certPEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
+	_, n.config, _ = strings.Cut(readFile(t, repositoryRoot, "docs", "deploy.md"), "```nginx\n")
+	n.config, _, _ = strings.Cut(n.config, "```")
 	n.certificate = must.Get(tls.X509KeyPair(n.certPEM, keyPEM))(t)
 	n.roots = x509.NewCertPool()
 	n.roots.AddCert(n.certificate.Leaf)
@@ -72,7 +86,7 @@ func newNginx(t *testing.T) *nginx {
 }
 
 // start runs nginx in front of three URLs, and returns the options for its clients. It changes only the addresses and
-// paths of the manual's text.
+// paths of the configuration.
 func (n *nginx) start(t *testing.T, upstreams []string, upstreamCA []byte) config {
 	t.Helper()
 	address := fmt.Sprint("127.0.0.1:", must.Get(cluster.FreePorts(t.Context(), 1))(t))
@@ -81,8 +95,7 @@ func (n *nginx) start(t *testing.T, upstreams []string, upstreamCA []byte) confi
 		replacements[fmt.Sprintf("10.0.0.%d:7420", i+1)] = strings.TrimPrefix(upstream, "https://")
 	}
 
-	_, text, _ := strings.Cut(readFile(t, repositoryRoot, "docs", "deploy.md"), "```nginx\n")
-	text, _, _ = strings.Cut(text, "```")
+	text := n.config
 	for from, to := range replacements {
 		if !strings.Contains(text, from) {
 			t.Fatalf("the manual's nginx configuration lacks %q", from)
@@ -228,11 +241,34 @@ func TestNginx_NoticesFrozenNode(t *testing.T) {
 	})
 }
 
+// When a connection to a node breaks, the next copy of a write is the client's retry, and not a resend by nginx.
+func TestNginx_ResendsNoWrite(t *testing.T) {
+	n := newNginx(t)
+	_, proxies := startCluster(t, cluster.Options{Nodes: 1})
+
+	for name, text := range map[string]string{"manual": n.config, "default": defaultNginxConfig} {
+		n.config = text
+		t.Run(name, func(t *testing.T) {
+			forEachLanguage(t, func(t *testing.T, language string) {
+				for _, c := range []command{newCommand("put", model.SiblingsBucket, t.Name(), "v"), newCommand("delete", model.SiblingsBucket, t.Name(), "")} {
+					d := n.startDriver(t, language, n.startBefore(t, proxies[0]))
+					retries := loseNextResponse(t, proxies, forward)
+					d.ok(t, c)
+					if retries.Load() == 0 {
+						t.Errorf("the %s was not retried", c.Op)
+					}
+				}
+			})
+		})
+	}
+}
+
 // A node that is cut off from its peers stores a put, and its connection to nginx breaks. The key is overwritten and
 // deleted elsewhere. If nginx has resent the put, nothing has pinned it, and it returns when the network heals.
 func TestNginx_DeletedKeyStaysDeleted(t *testing.T) {
 	const bucket = model.SiblingsBucket
 	n := newNginx(t)
+	n.config = defaultNginxConfig
 	if f := nemesis.Look(t.Context(), t.TempDir()).Find(nemesis.Network); !f.Able {
 		t.Skipf("this host has no network namespaces: %s", f.Why)
 	}

@@ -76,7 +76,7 @@ func TestUpdates_OneWinnerWithoutMerge(t *testing.T) {
 	forEachPackage(t, func(t *testing.T, language string) {
 		var writes atomic.Int64
 		intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
-			if r.Method == http.MethodPut || r.Method == http.MethodDelete {
+			if r.Method == http.MethodPost {
 				writes.Add(1)
 				if got := r.Header.Get("One-Winner"); (got == "true") != strings.HasSuffix(r.URL.Path, "/plain") {
 					t.Errorf("%s %s has One-Winner: %q", r.Method, r.URL.Path, got)

@@ -1,5 +1,7 @@
 package inbound
 
+import "slices"
+
 // Header is the list of a request's header fields, whose names are in canonical form. A linear search beats a map,
 // because a request has few fields, and most names differ in length. The zero value is empty.
 type Header struct {
@@ -11,6 +13,15 @@ func NewHeader(buffer []string) Header { return Header{fields: buffer[:0]} }
 
 // Add appends a field.
 func (h *Header) Add(name, value string) { h.fields = append(h.fields, name, value) }
+
+// Del removes all fields with this name, which invalidates earlier results of Values.
+func (h *Header) Del(name string) {
+	for i := len(h.fields) - 2; i >= 0; i -= 2 {
+		if h.fields[i] == name {
+			h.fields = slices.Delete(h.fields, i, i+2)
+		}
+	}
+}
 
 // Values returns the values of all fields with this name, or nil if there is none. The caller must not modify them.
 func (h *Header) Values(name string) (values []string) {

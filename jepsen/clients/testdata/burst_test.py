@@ -48,7 +48,7 @@ class BurstTest(unittest.TestCase):
         self.enterContext(patch.multiple("henge._call", LIMITS=(1, 1), UPLOAD_LIMITS=(1, 1), RESPONSE_TIMEOUT=3600))
 
         class Node(BaseHTTPRequestHandler):
-            def do_PUT(self) -> None:
+            def do_POST(self) -> None:
                 nonlocal now
                 self.rfile.read(int(self.headers["Content-Length"]))
                 all_queued.wait()
@@ -56,9 +56,6 @@ class BurstTest(unittest.TestCase):
                 body = json.dumps(record) + "\n"
                 header = f"HTTP/1.1 200 OK\r\nHenge-Acks: 1\r\nConnection: close\r\nContent-Length: {len(body)}"
                 self.wfile.write(f"{header}\r\n\r\n{body}".encode())
-
-            def do_POST(self) -> None:
-                self.do_PUT()
 
         server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Node))
         threading.Thread(target=server.serve_forever).start()

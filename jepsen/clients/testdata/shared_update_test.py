@@ -102,7 +102,7 @@ class SharedUpdateTest(unittest.IsolatedAsyncioTestCase):
         send = Exchange.send
 
         async def lose_first_write(exchange: Exchange, method: str, *args: Any) -> None:
-            if method == "PUT" and not self.tasks[1].done():
+            if method == "POST" and not self.tasks[1].done():
                 for task in self.tasks[1:3]:
                     task.cancel()
                 await Wait(0)

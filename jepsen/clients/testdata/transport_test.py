@@ -33,7 +33,7 @@ class FakeNode(ThreadingHTTPServer):
 class FakeHandler(BaseHTTPRequestHandler):
     server: FakeNode
 
-    def do_PUT(self) -> None:
+    def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         self.server.requests.append(dict(self.headers))
         self.send_response_only(409 if self.server.problem else 204)

@@ -38,6 +38,8 @@ export const MAX_BACKOFF = 1000
 const ONCE_PER_NODE = ['no_replica', 'bad_certificate']
 // Only these routes are queued, so that a burst cannot delay a feed or the renewal of a lock.
 const QUEUED_ROUTE = /^(\/v1\/buckets\/[^/]+)\/(keys\/|batch)/
+// Proxies resend these after a broken connection, without Retry-Age. A write to a key is therefore sent as a POST.
+const RESENT_METHODS = ['PUT', 'DELETE']
 // A browser that receives 408 discards the connection, and resends the request on each of its others.
 /** @type {Record<string, string>} */
 const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
@@ -358,12 +360,27 @@ export class Call {
     const priority = IS_BROWSER && this.#client.contenders > 0 && !this.#isRenewal ? 'low' : undefined
 
     // A small request with a permit is a read or has a deadline, so it does no harm if it is sent late.
-    const exchange = this.#startExchange(allowance + this.#wait)
     const isHarmless = this.#permit !== undefined && this.#permit.size <= SLOT_BYTES
-    exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
-    const response = await exchange.send(path, { method, headers, body, cache, priority })
-    this.#node.recordUpload(bytes, performance.now() - sentAt)
-    return response
+
+    /** @param {{method?: string, headers: Record<string, string>}} form */
+    const send = async form => {
+      const exchange = this.#startExchange(allowance + this.#wait)
+      exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
+      const response = await exchange.send(path, { ...form, body, cache, priority })
+      this.#node.recordUpload(bytes, performance.now() - sentAt)
+      return response
+    }
+
+    if (method && RESENT_METHODS.includes(method) && QUEUED_ROUTE.test(path)) {
+      try {
+        return await send({ method: 'POST', headers: { ...headers, 'Henge-Method': method } })
+      } catch (error) {
+        // After 405, the node is older. We do not remember that, because a proxy may pick another node for each request.
+        if (this.#exchange?.status !== 405) throw error
+        this.#throwIfEnded('none')
+      }
+    }
+    return send({ method, headers })
   }
 
   /**

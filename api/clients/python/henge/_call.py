@@ -48,6 +48,8 @@ MAX_BACKOFF = 1.0
 ONCE_PER_NODE = ("no_replica", "bad_certificate")
 # Only these routes are queued, so that a burst cannot delay a feed or the renewal of a lock.
 QUEUED_ROUTE = re.compile(r"(/v1/buckets/[^/]+)/(keys/|batch)")
+# Proxies resend these after a broken connection, without Retry-Age. A write to a key is therefore sent as a POST.
+RESENT_METHODS = ("PUT", "DELETE")
 
 
 class Call:
@@ -289,10 +291,23 @@ class Call:
         allowance = min(upload_time + latency, MAX_UPLOAD_SHARE * (self._end - sent_at))
         headers = {**headers, **self._write_headers(allowance)}
 
-        limit = WaitLimit(partial(self._wait_limit, sent_at + allowance + self._wait), self._closed)
-        await exchange.send(method, path, headers, body, limit)
-        self._node.record_upload(size, monotonic() - sent_at)
-        return exchange
+        async def send(exchange: Exchange, method: str, headers: Mapping[str, str]) -> Exchange:
+            limit = WaitLimit(partial(self._wait_limit, monotonic() + allowance + self._wait), self._closed)
+            await exchange.send(method, path, headers, body, limit)
+            self._node.record_upload(size, monotonic() - sent_at)
+            return exchange
+
+        if method not in RESENT_METHODS or not QUEUED_ROUTE.match(path):
+            return await send(exchange, method, headers)
+
+        try:
+            return await send(exchange, "POST", {**headers, "Henge-Method": method})
+        except HengeError:
+            if exchange.status != 405:
+                raise
+
+        # The node is older. We do not remember that, because a proxy may pick another node for each request.
+        return await send(await self._start_exchange(), method, headers)
 
     def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""

@@ -59,7 +59,7 @@ func fakeServe(args []string) int {
 			http.Error(w, request.ErrExpelled.Error(), http.StatusServiceUnavailable)
 		case slow && time.Since(began) < time.Second:
 			http.Error(w, request.ErrNotReady.Error(), http.StatusServiceUnavailable)
-		case r.Method == http.MethodPut:
+		case r.Method == http.MethodPut, r.Header.Get(wire.Method) == http.MethodPut:
 			for name, text := range map[string]string{wire.Acks: "2/2; primary=2", wire.Need: "2", wire.Siblings: "1"} {
 				w.Header().Set(name, text)
 			}
