@@ -38,11 +38,24 @@ func (f *serveFlags) checkReachable(ctx context.Context, lookup hostLookup, logg
 // flagForAllInterfaces returns the flag that moves a listener off loopback, or nil if it is not there.
 func flagForAllInterfaces(name, addr string) []string {
 	host, port, _ := net.SplitHostPort(addr) // henge.Open reports a malformed address
-	if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+	if !isLoopbackHost(host) {
 		return nil
 	}
 	return []string{fmt.Sprintf("--%s :%s", name, port)}
 }
+
+// joinsOnlyLoopback reports whether the node has seeds, and all of them are on loopback.
+func (f *serveFlags) joinsOnlyLoopback() bool {
+	for _, addr := range f.opts.Join {
+		host, _, _ := net.SplitHostPort(addr) // validate reports a malformed address
+		if !isLoopbackHost(host) {
+			return false
+		}
+	}
+	return len(f.opts.Join) > 0
+}
+
+func isLoopbackHost(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // findRemoteAddrs returns each host:port that is known to belong to another machine.
 func findRemoteAddrs(ctx context.Context, lookup hostLookup, addrs []string) (remote []string) {

@@ -264,6 +264,14 @@ func TestServe_DefaultListenAddresses(t *testing.T) {
 		"--expect 3 --join a:7422":                                      here,
 		"--expect 3 --join a:7422 --secret-file s --init":               here,
 		"--join a:7422 --secret-file s":                                 here,
+
+		// Enabling TLS does not open a cluster on loopback, and does not close any other.
+		"--expect 3 --join 127.0.0.1:7422 --join localhost:7432 --secret-file s --insecure": here,
+		"--auto-manage --join [::1]:7422 --secret-file s --insecure":                        here,
+		"--expect 3 --join 127.0.0.1:7422 --join a:7422 --secret-file s --insecure":         all,
+		"--expect 3 --join 127.0.0.1:7422 --secret-file s --insecure --require-secret":      all,
+		"--expect 3 --join 127.0.0.1:7422 --secret-file s":                                  all,
+		"--expect 3 --secret-file s --insecure":                                             all,
 	} {
 		var f serveFlags
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
