@@ -152,12 +152,6 @@ func idKey(element *jsonNode) string {
 	return keyOfMembers(element, func(member *jsonNode) bool { return strings.EqualFold(strings.TrimPrefix(member.name, "_"), "id") })
 }
 
-// hasOtherID reports whether an update has replaced an object by another.
-func hasOtherID(before, after *jsonNode) bool {
-	oldID, newID := idKey(before), idKey(after)
-	return oldID != "" && newID != "" && oldID != newID
-}
-
 func nameKey(element *jsonNode) string {
 	return keyOfMembers(element, func(member *jsonNode) bool { return isName(member.name) })
 }
