@@ -17,7 +17,7 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// Members without a majority cannot raise an outdated cluster state. They reject requests and deliver no hints, and they
+// Members without a majority cannot raise an outdated cluster state. They reject requests and run no background work, and they
 // stop when a member appears that still runs the old release. Their directories then have the old format level.
 func TestOutdated_WaitsForMajority(t *testing.T) {
 	for _, version := range releases[:slices.Index(releases, ring.PreviousRelease)] {
@@ -32,6 +32,9 @@ func TestOutdated_WaitsForMajority(t *testing.T) {
 				status := c.nodes["n4"].Status(ctx)
 				if want := c.snapshot.Hints["n4"]; status.Hints.Count != want {
 					c.t.Errorf("n4 has %d of its %d hints", status.Hints.Count, want)
+				}
+				if history := must.Get(c.nodes["n4"].History(ctx))(c.t); len(history.Samples) > 0 {
+					c.t.Errorf("the background workers run: one has recorded %d samples", len(history.Samples))
 				}
 				for name, node := range c.nodes {
 					_, err := node.Bucket(ring.DefaultBucket).Put(ctx, "k", []byte("v"), henge.WriteOptions{W: 1})
