@@ -29,8 +29,7 @@ func buildOnce(t testing.TB, commit string, build func(ctx context.Context, dir 
 		return path
 	}
 
-	// The binary outlives the test that needs it first.
-	dir, err := os.MkdirTemp("", "henge-cluster-test-")
+	dir, err := os.MkdirTemp("", "henge-cluster-test-") //nolint:usetesting // the binary outlives the test that needs it first
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,7 +24,14 @@ func (i *image) configure(o *henge.Options) {
 	o.Seams.Membership = func(self ring.Peer) (replication.Membership, error) {
 		self.Level = level
 		view, err := join(self)
-		return gossipAtLevel{view.(*podGossip), level}, err
+		if err != nil {
+			return nil, err
+		}
+		gossip, ok := view.(*podGossip)
+		if !ok {
+			return nil, fmt.Errorf("cannot announce format level %d: the membership is a %T", level, view)
+		}
+		return gossipAtLevel{gossip, level}, nil
 	}
 }
 

@@ -65,7 +65,7 @@ func TestFormatLevel_RisesAfterRollbackPeriod(t *testing.T) {
 
 		upgraded := time.Now()
 		c.reportLevels(ring.Level, ring.Level, ring.Level)
-		status := c.nodes[1].Operator.Status(t.Context())
+		status := c.nodes[1].Status(t.Context())
 		notice := status.LevelRisesAt.Format(time.RFC3339) + ", and you can roll back until then; to raise it now, run henge upgrade finalize"
 		if status.Level != ring.MinLevel || status.LevelRisesAt.Sub(upgraded).Truncate(time.Minute) != 24*time.Hour || !strings.Contains(status.HeldBack, notice) {
 			t.Fatalf("level %d, which rises at %v: %s", status.Level, status.LevelRisesAt, status.HeldBack)
@@ -94,7 +94,7 @@ func TestFinalizeUpgrade_RaisesHeldLevel(t *testing.T) {
 		c.beginUpgrade(ring.MinLevel)
 		c.reportLevels(ring.Level, ring.Level, ring.Level)
 		n := c.nodes[2]
-		if status := n.Operator.Status(t.Context()); !status.LevelRisesAt.IsZero() || !strings.Contains(status.HeldBack, "hold_level") {
+		if status := n.Status(t.Context()); !status.LevelRisesAt.IsZero() || !strings.Contains(status.HeldBack, "hold_level") {
 			t.Errorf("the held level rises at %v: %s", status.LevelRisesAt, status.HeldBack)
 		}
 
