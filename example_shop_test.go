@@ -22,7 +22,7 @@ type shop struct {
 }
 
 func openShop(ctx context.Context, node *henge.Node) (*shop, error) {
-	carts, err := node.OpenBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument})
+	carts, err := node.OpenBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour})
 	if err != nil {
 		return nil, err
 	}

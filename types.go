@@ -58,8 +58,8 @@ const (
 	PolicyLWW      = ring.PolicyLWW      // the write with the latest timestamp wins
 	PolicyMerge    = ring.PolicyMerge    // JSON documents are merged field by field
 
-	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately; the default
-	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole
+	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately
+	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole; the default of a bucket with a TTL
 )
 
 // Values of [Count] and [Switch].
@@ -84,6 +84,9 @@ const (
 //
 // Edits address fields by path: "items/apple" is the field apple of the object items. As in a JSON Pointer, a slash in
 // a name is escaped as ~1 and a tilde as ~0.
+//
+// The edits of one call take effect in their order, or the call fails with [ErrBadUpdate]. Edits of the same field must
+// be listed as Patch, Drop, Set, Remove, Add, Inc, and a call can have one Patch, and one Inc per path.
 type Edit = request.Edit
 
 // Set sets a field to the JSON encoding of value. Concurrent sets of a field are resolved by last write wins.
@@ -96,7 +99,8 @@ func Drop(paths ...string) Edit { return request.Drop(paths...) }
 // with the limits that docs/documents.md describes.
 func Inc(path string, by int64) Edit { return request.Inc(path, by) }
 
-// Add adds members to an array that is treated as a set. An add wins over a concurrent remove.
+// Add adds members to an array that is treated as a set. An add wins over a concurrent remove. A slice is one
+// member; to add its elements, pass a []any with "...".
 func Add(path string, members ...any) Edit { return request.Add(path, members...) }
 
 // Remove removes members from an array that is treated as a set.

@@ -87,8 +87,8 @@ const (
 	PolicyLWW      = ring.PolicyLWW      // the write with the latest timestamp wins
 	PolicyMerge    = ring.PolicyMerge    // JSON documents are merged field by field
 
-	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately; the default
-	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole
+	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately
+	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole; the default of a bucket with a TTL
 )
 
 // Option values.

@@ -109,7 +109,6 @@ var errorAdvice = map[string]adviceCase{
 	"key with a line break":        {setup: []string{"put a\nb v"}, command: "keys", advice: `henge keys --null`, isHint: true},
 	"read a sibling":               {setup: []string{"siblings k"}, command: "get k", advice: `henge get .*`, isHint: true},
 	"merge siblings":               {setup: []string{"siblings k"}, command: "get k", advice: `henge put .*`},
-	"TTL of documents":             {setup: []string{"bucket create carts --policy merge"}, command: "bucket set carts --ttl 1d", advice: `henge bucket set .*`},
 	"existing token": {
 		setup:   []string{"token create shop --bucket * --can read"},
 		command: "token create shop --bucket * --can read", advice: `henge token rotate \S+`, isHint: true,

@@ -43,7 +43,11 @@ func (a *app) printNotice(kind, text string) {
 }
 
 func isEmptyFlag(f *pflag.Flag) bool {
-	if list, ok := f.Value.(pflag.SliceValue); ok {
+	value := f.Value
+	if edit, ok := value.(editFlag); ok {
+		value = edit.Value
+	}
+	if list, ok := value.(pflag.SliceValue); ok {
 		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
 	}
 	return f.Value.Type() == "string" && f.Value.String() == ""

@@ -24,7 +24,8 @@ func FuzzFlagParsers(f *testing.F) {
 			t.Errorf("grants %+v", grants)
 		}
 		one := []string{text}
-		for _, flags := range []*mergeFlags{{set: one}, {inc: one}, {members: one}, {remove: one}, {expire: one}} {
+		for _, name := range []string{"set", "inc", "add", "remove", "expire"} {
+			flags := &mergeFlags{edits: []editArgument{{name, text}}}
 			if edits, err := flags.parseEdits(); err == nil && len(edits) != 1 {
 				t.Errorf("edits %+v", edits)
 			}

@@ -20,7 +20,7 @@ const cartBucket = "carts"
 // createCartBucket creates the bucket unless it exists. The policy merges concurrent changes to a cart, and the change
 // log makes backups incremental. A cart expires as a whole, 30 days after its last change.
 func createCartBucket(ctx context.Context, node *henge.Node) error {
-	settings := henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument}
+	settings := henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true, TTL: 30 * 24 * time.Hour}
 	_, err := node.OpenBucket(ctx, cartBucket, settings)
 	return err
 }

@@ -164,6 +164,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		b.Policy = new(ring.PolicyLWW)
 	case model.DocumentBucket:
 		b.Policy = new(ring.PolicyMerge)
+		b.TTLScope = new(ring.TTLScopeField)
 		if c.Enabled[WithDocumentScope] {
 			b.TTLScope = new(ring.TTLScopeDocument)
 		}
@@ -180,6 +181,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		return b, c.Enabled["locks"]
 	case model.QuotaBucket:
 		b.Policy = new(draw.Pick(r, ring.PolicyLWW, ring.PolicySiblings, ring.PolicyMerge))
+		b.TTLScope = new(ring.TTLScopeField)
 		if *b.Policy == ring.PolicyMerge && c.Enabled[WithDocumentScope] {
 			b.TTLScope = new(ring.TTLScopeDocument)
 		}

@@ -53,9 +53,11 @@ func (u *Update) copiesEntries(d *Document) bool {
 // hasHiddenType reports whether concurrent writes have left values of several types at one path of the subtree at n.
 func (n *node) hasHiddenType() bool {
 	visible, _ := n.visibleType()
+	isNull := n.isNull() // unlike other scalars, it passes every check of a type
 	isHidden := func(e entry) bool {
-		own, _ := (&node{entries: []entry{e}}).visibleType()
-		return own != visible
+		alone := &node{entries: []entry{e}}
+		own, _ := alone.visibleType()
+		return own != visible || alone.isNull() != isNull
 	}
 
 	hidesFields := visible != typeObject && n.hasFields()

@@ -59,7 +59,7 @@ func entriesAfter(t *testing.T, u *Update, o, read *causal.Object) (entries []st
 func TestSearch_MissedRemovals(t *testing.T) {
 	writes := []string{
 		`{"set":{"f":"a"}}`, `{"set":{"f":[1,2]}}`, `{"set":{"f":{}}}`, `{"set":{"f/a":1}}`, `{"set":{"f/b":1}}`, `{"add":{"f":[1]}}`,
-		`{"inc":{"f":1}}`, `{"set":{"x":1}}`,
+		`{"inc":{"f":1}}`, `{"set":{"x":1}}`, `{"set":{"f":null}}`,
 	}
 	updates := make(map[string]*Update)
 	for _, text := range []string{

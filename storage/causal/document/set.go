@@ -21,9 +21,13 @@ type jsonSet struct {
 func newJSONSet[V ~[]byte](values []V) *jsonSet {
 	s := &jsonSet{indexes: make(map[string]int, len(values))}
 	for i, value := range values {
-		s.indexes[string(s.encoder.encode(compactJSON(value)))] = i
+		s.add(value, i)
 	}
 	return s
+}
+
+func (s *jsonSet) add(value []byte, index int) {
+	s.indexes[string(s.encoder.encode(compactJSON(value)))] = index
 }
 
 // index returns the last index in the original list of a value that equals the given compact one, or -1.
