@@ -33,5 +33,5 @@ func (a *app) newStore(f storeFlags, location string) (backup.Store, error) {
 	if f.s3.Encryption != "" || f.s3.KMSKeyID != "" {
 		return nil, usageErrorf("--s3-sse and --s3-sse-kms-key-id need a location that begins with s3://; files in a local directory are not encrypted")
 	}
-	return backup.NewLocalStore(location)
+	return backup.NewLocalStore(location, a.disks)
 }

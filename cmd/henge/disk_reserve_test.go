@@ -3,7 +3,10 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/cmd/henge/internal/diskreserve"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
 )
@@ -69,5 +73,56 @@ func TestExport_KeepsDiskReserve(t *testing.T) {
 				t.Errorf("the output file has been replaced by %d bytes", len(text))
 			}
 		})
+	}
+}
+
+// oneFullDir reports a full disk for one directory and those below it.
+type oneFullDir struct {
+	vfs.FS
+	dir string
+}
+
+func (d oneFullDir) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	if strings.HasPrefix(path, d.dir) {
+		return vfs.DiskUsage{TotalBytes: 1 << 30}, nil
+	}
+	return vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 30}, nil
+}
+
+// A redirected export and a backup stop at the reserve too. Each reports that once, and leaves no partial file of its own.
+func TestDiskReserve_RedirectionAndBackup(t *testing.T) {
+	s := startNode(t)
+	var text strings.Builder
+	for text.Len() < 1<<19 {
+		text.WriteString(rand.Text()) // so that a backup cannot compress it much
+	}
+	for i := range 5 {
+		s.run(exit.OK, "put", fmt.Sprint("row", i), `{"text":"`+text.String()+`"}`)
+	}
+	dir := must.Get(filepath.EvalSymlinks(t.TempDir()))(t)
+	redirected := must.Get(os.Create(filepath.Join(dir, "redirected")))(t)
+	defer func() { must.Do(t, redirected.Close()) }()
+
+	for _, c := range []struct {
+		args   []string
+		stdout io.Writer
+	}{
+		{[]string{"export"}, redirected},
+		{[]string{"export", "--format", "csv", "--out", filepath.Join(dir, "out")}, io.Discard},
+		{[]string{"backup", filepath.Join(dir, "backups")}, io.Discard},
+	} {
+		a := &app{std: stdio{out: c.stdout, err: io.Discard}, environ: []string{"HENGE_URL=" + s.url}, disks: oneFullDir{dir: dir}}
+		root := a.rootCommand()
+		root.SetArgs(c.args)
+		err := root.ExecuteContext(context.WithValue(t.Context(), appKey{}, a))
+		if !errors.Is(err, diskreserve.ErrFull) || strings.Count(err.Error(), "not enough disk space") != 1 {
+			t.Errorf("%s: got %v, want one error for the disk", c.args, err)
+		}
+	}
+
+	for _, pattern := range []string{"*.partial", "backups/*/*"} {
+		if left := must.Get(filepath.Glob(filepath.Join(dir, pattern)))(t); left != nil {
+			t.Errorf("the files %q are left", left)
+		}
 	}
 }

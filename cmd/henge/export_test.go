@@ -91,7 +91,7 @@ func TestExport_FlatFormats(t *testing.T) {
 	s := startNode(t)
 	s.runStdin(exit.OK, "sku,name,note\nA-1,=1+1,\"two\r\nlines\"\n", "import", "--key", "sku")
 	for format, line := range map[string]string{
-		"csv":    "sku,name,note\nA-1,'=1+1,\"two\r\nlines\"\n",
+		"csv":    "sku,name,note\n\"A-1\",\"'=1+1\",\"two\r\nlines\"\n",
 		"ndjson": `{"sku":"A-1","name":"=1+1","note":"two\r\nlines"}` + "\n",
 		"values": `{"sku":"A-1","name":"=1+1","note":"two\r\nlines"}` + "\n",
 	} {

@@ -73,7 +73,7 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 		Example: `  henge import packages.ndjson --bucket packages --key Package --verify
   henge import prices.csv --key sku --encoding windows-1252 --failed left.csv
   henge import orders.csv --bucket orders~customer --key customer,order --pad order=8
-  henge import scan.json --records Items --key sku --expires-field expires
+  henge import scan.json --records Items --key sku --dynamodb --expires-field expires
   henge export --bucket a | henge import - --bucket b --format export`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runImport(cmd, &f, args) },
@@ -95,6 +95,8 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	flags.StringVar(&f.input.Delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected from the first row)")
 	flags.StringVar(&f.input.Encoding, "encoding", "", "character encoding, such as windows-1252 (default: detected from the first bytes, otherwise UTF-8)")
 	flags.BoolVar(&f.input.Backslashes, "backslash-escapes", false, "in CSV, a backslash escapes the next character, as in exports of cqlsh and MySQL")
+	flags.BoolVar(&f.input.Verbatim, "verbatim", false, "in CSV, store every row and field as it is: keep apostrophes and spaces, and never suspect an unclosed quote in a valid row")
+	flags.BoolVar(&f.input.DynamoDB, "dynamodb", false, "store the items of DynamoDB as plain JSON, without the names of their types")
 	flags.StringVar(&f.input.ExpiresField, "expires-field", "", "field that contains each record's expiry: Unix seconds or milliseconds, a time with a zone, or never")
 	flags.IntVar(&f.inFlight, "in-flight", 64, "number of concurrent puts")
 	durationVar(flags, &f.retryTimeout, "patience", time.Minute, "how long to retry a record after transient failures")
@@ -114,6 +116,9 @@ type importSummary struct {
 	PerSecond float64               `json:"per_second"`
 	Verified  *records.VerifyResult `json:"verified,omitempty"`
 	Complete  bool                  `json:"complete"` // the whole input was read
+
+	// NextPage is the field with which the input's last page refers to a further one.
+	NextPage string `json:"next_page_field,omitempty"`
 }
 
 func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err error) {
@@ -183,8 +188,14 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	err = records.Import(cmd.Context(), dec, bucket, tally, opts)
 	counter.Wait()
 	display.finish()
+	if errors.Is(err, records.ErrExportLine) {
+		return in.wrapOpenError(err)
+	}
 
 	s := importSummary{Counts: tally.Counts(), PerSecond: tally.Counts().Rate(), Complete: err == nil, Replaced: keys.Repeats, Repeats: keys.Examples}
+	if s.Complete {
+		s.NextPage = dec.NextPageField()
+	}
 	if keys.Exact() {
 		s.Keys = keys.Distinct
 	}
@@ -260,6 +271,8 @@ func (s importSummary) exitError(err error) error {
 	case s.Unresolved > 0:
 		return exit.With(exit.Incomplete, fmt.Errorf("import: %s not stored, %d because of siblings that the bucket cannot keep; resolve them at the source, or add --keep-latest",
 			formatRecords(s.Failed+s.Bad), s.Unresolved))
+	case s.NextPage != "":
+		return exit.With(exit.Incomplete, fmt.Errorf("import: the input ends with a page that has %q, so the source has more pages; export and import those too", s.NextPage))
 	case s.Failed+s.Bad > 0:
 		return exit.With(exit.Failure, fmt.Errorf("import: %s not stored", formatRecords(s.Failed+s.Bad)))
 	}

@@ -19,7 +19,7 @@ func TestPut_GetDeleteRoundTrip(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "v.json")
 	must.Do(t, os.WriteFile(file, []byte(`{"a":1}`), 0o600))
 	wantContains(t, "put", s.run(exit.OK, "put", "color", "blue").out, "stored color in default: on 1 disk")
-	s.runStdin(exit.OK, "from\nstdin\x00", "put", "piped", "-", "--meta", "by=me,at=home")
+	s.runStdin(exit.OK, "from\nstdin\x00", "put", "piped", "-", "--meta", "by=me", "--meta", "at=home")
 	s.run(exit.OK, "put", "filed", "--file", file, "--bucket", "other")
 	for key, value := range map[string]string{"color": "blue", "piped": "from\nstdin\x00"} {
 		if got := s.run(exit.OK, "get", key).out; got != value {
@@ -168,4 +168,18 @@ func TestPut_ExpirySurvivesExportAndImport(t *testing.T) {
 	wantContains(t, "the copy", s.run(exit.OK, "get", "b", "--bucket", "copy", "--output", "json").out, `"expires_at":"2099-01-02T03:04:05Z"`)
 	wantContains(t, "TTL without a unit", s.run(exit.Usage, "put", "k", "v", "--ttl", "60").err, "--ttl", "with its unit")
 	wantContains(t, "invalid time", s.run(exit.Usage, "put", "k", "v", "--expires-at", "noon").err, "--expires-at", "RFC 3339")
+}
+
+// Metadata is stored as it was typed.
+func TestPut_MetaIsLiteral(t *testing.T) {
+	s := startNode(t)
+	for _, value := range []string{`12"`, `"Heroes"`, "https://example.org/?a=1,b=2", "https://example.org/?ids=1,2", "1,b=2"} {
+		warning := s.run(exit.OK, "put", "k", "v", "--meta", "a="+value).err
+		var line struct{ Meta map[string]string }
+		must.Do(t, json.Unmarshal([]byte(s.run(exit.OK, "export").out), &line))
+		if len(line.Meta) != 1 || line.Meta["a"] != value || (warning != "") != (value == "1,b=2") {
+			t.Errorf("%s: stored %q, with the warning %q", value, line.Meta, warning)
+		}
+	}
+	s.run(exit.Usage, "put", "k", "v", "--meta", "a")
 }

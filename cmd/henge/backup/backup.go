@@ -60,7 +60,7 @@ func Create(ctx context.Context, c Cluster, dir string, o Options) (Point, error
 	if o.Keep < 0 {
 		return Point{}, errors.New("backup.Options: Keep is negative; want 0 or more")
 	}
-	store, err := backup.NewLocalStore(dir)
+	store, err := backup.NewLocalStore(dir, nil)
 	if err != nil {
 		return Point{}, err
 	}
@@ -111,7 +111,7 @@ func Restore(ctx context.Context, c Cluster, dir string, o RestoreOptions) error
 	if _, isEmbedded := c.adapter.(embedded); isEmbedded && o.Tokens {
 		return errEmbeddedTokens
 	}
-	store, err := backup.NewLocalStore(dir)
+	store, err := backup.NewLocalStore(dir, nil)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func Verify(ctx context.Context, dir string) error {
 }
 
 func read(ctx context.Context, dir string, use func(*backup.Directory) error) error {
-	store, err := backup.NewLocalStore(dir)
+	store, err := backup.NewLocalStore(dir, nil)
 	if err != nil {
 		return err
 	}

@@ -240,7 +240,7 @@ func TestPrune_UnsavedManifest(t *testing.T) {
 // A port is not a time of day.
 func TestLocalStore_RejectsAddress(t *testing.T) {
 	for _, location := range []string{"127.0.0.10:9000/backups", "nas-01:9000", "nas01:80/backups"} {
-		if _, err := NewLocalStore(location); err == nil {
+		if _, err := NewLocalStore(location, nil); err == nil {
 			t.Errorf("%s was accepted as a directory", location)
 		}
 	}

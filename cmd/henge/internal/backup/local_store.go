@@ -12,6 +12,9 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge/cmd/henge/internal/diskreserve"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 )
 
@@ -31,9 +34,24 @@ var (
 // localStore is a Store on a file system, identified by its absolute path.
 type localStore string
 
+// reservingStore is a localStore whose data files leave free space for a node on the same disk. The manifest may use that
+// space, so that pruning can free more.
+type reservingStore struct {
+	localStore
+	disks vfs.FS
+}
+
+// Create implements Store.
+func (s reservingStore) Create(ctx context.Context, name string, expectedBytes int64, fill func(io.Writer) error) error {
+	return s.localStore.Create(ctx, name, expectedBytes, func(w io.Writer) error {
+		return fill(diskreserve.NewWriter(w, s.String(), s.disks, "back up to another disk, or prune with --keep"))
+	})
+}
+
 // NewLocalStore returns the Store for a directory, without I/O. It rejects what other tools take for a remote location,
-// because a backup that stayed on the local disk would go unnoticed until that disk is lost.
-func NewLocalStore(location string) (Store, error) {
+// because a backup that stayed on the local disk would go unnoticed until that disk is lost. disks reports the free
+// space, and may be nil.
+func NewLocalStore(location string, disks vfs.FS) (Store, error) {
 	if location == "" || location == "-" {
 		return nil, exit.With(exit.Usage, fmt.Errorf("unsupported backup location %q: want a directory", location))
 	}
@@ -45,7 +63,7 @@ func NewLocalStore(location string) (Store, error) {
 	}
 
 	path, err := filepath.Abs(location)
-	return localStore(path), err
+	return reservingStore{localStore(path), disks}, err
 }
 
 // isDiskError reports whether err comes from a localStore.

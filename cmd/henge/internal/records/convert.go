@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -53,7 +54,7 @@ func Convert(w io.Writer, export io.ReadSeeker, format Format, omitted Omissions
 			return err
 		}
 	}
-	return errors.Join(forEachRecord(export, write), out.Flush())
+	return cmp.Or(forEachRecord(export, write), out.Flush()) // Flush repeats the error of a write
 }
 
 func forEachRecord(export io.Reader, f func(Record) error) error {
@@ -229,15 +230,16 @@ func cellText(raw json.RawMessage) string {
 }
 
 // writeRow writes one CSV row. It also quotes cells with surrounding whitespace or with any common delimiter, because
-// readers guess the delimiter.
+// readers guess the delimiter. In a row of several lines it quotes all cells, so that import does not suspect an unclosed quote.
 func writeRow(w io.Writer, cells []string) error {
+	isMultiline := slices.ContainsFunc(cells, func(cell string) bool { return strings.Contains(cell, "\n") })
 	var line strings.Builder
 	for i, cell := range cells {
 		if i > 0 {
 			line.WriteByte(',')
 		}
 		cell = escapeFormula(cell)
-		if strings.ContainsAny(cell, "\",;|\t\r\n") || strings.TrimSpace(cell) != cell {
+		if isMultiline || strings.ContainsAny(cell, "\",;|\t\r\n") || strings.TrimSpace(cell) != cell {
 			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 		line.WriteString(cell)

@@ -59,7 +59,7 @@ func TestCSV_MultilineFields(t *testing.T) {
 		}
 	}
 	for _, rows := range []string{"\"a,1,x\nb,2,y\nc\",3,z\n", "a,1,\"x\nb,2,y\nc,3,12\"\n"} {
-		if good, bad := decodeAll(t, CSV, "id", "note,id,n\n"+rows); len(good)+len(bad) != 3 || len(good) == 0 {
+		if good, bad := decodeAll(t, CSV, "id", "note,id,n\n"+rows); len(good) != 0 || len(bad) != 1 {
 			t.Errorf("%q: records %+v, bad %q", rows, good, bad)
 		}
 	}

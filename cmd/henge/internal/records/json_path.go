@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -126,7 +125,6 @@ type pathDecoder struct {
 	countedBytes int          // bytes of the current top-level object whose newlines have been counted
 	overLimit    error        // set if the current top-level object exceeds a limit
 	nextPage     string       // field of the current top-level object that refers to another page of results
-	notifyf      func(format string, args ...any)
 }
 
 // nextPageField matches the fields with which DynamoDB, etcd and common web APIs mark a result as incomplete.
@@ -136,9 +134,6 @@ var nextPageField = regexp.MustCompile(`(?i)^(LastEvaluatedKey|(has_?)?more|@oda
 func (d *pathDecoder) Next() (Record, error) {
 	for len(d.pending) == 0 {
 		o, err := d.values.next()
-		if errors.Is(err, io.EOF) && d.nextPage != "" {
-			d.notifyf("warning: the input ends with a page that has %q, so the source has more pages; export and import those too", d.nextPage)
-		}
 		if err != nil {
 			return Record{}, err
 		}

@@ -127,7 +127,7 @@ func TestJSON_TruncatedArray(t *testing.T) {
 	}
 }
 
-func TestJSON_WarnsOfFurtherPages(t *testing.T) {
+func TestJSON_FindsFurtherPages(t *testing.T) {
 	const first, last = `{"Items":[{"id":"a"}],"LastEvaluatedKey":{"id":{"S":"a"}}}`, `{"Items":[{"id":"b"}]}`
 	for input, want := range map[string]string{
 		first: "LastEvaluatedKey", last + first: "LastEvaluatedKey", first + last: "",
@@ -135,9 +135,12 @@ func TestJSON_WarnsOfFurtherPages(t *testing.T) {
 		`{"Items":[],"has_more":true}`: "has_more", `{"Items":[],"has_more":false}`: "",
 		`{"Items":[{"id":"a","next":"b"}]}`: "",
 	} {
-		_, problems := readAll(strings.NewReader(input), Options{Key: "id", Records: "Items"})
-		if got := strings.Join(problems, "\n"); (got == "") != (want == "") || !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want a warning that names %q", input, got, want)
+		in, err := Open(strings.NewReader(input), Options{Key: "id", Records: "Items"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, bad := drainDecoder(t, in); in.NextPageField() != want || bad != nil {
+			t.Errorf("%s: got %q and the errors %q, want %q", input, in.NextPageField(), bad, want)
 		}
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"github.com/hengedb/henge/internal/humanize"
 )
 
+// ErrExportLine means that a file of "henge export" is imported as other JSON, which would store each value inside its line.
+var ErrExportLine = errors.New("the record looks like a line of henge export; replace --key with --format export to store its value, " +
+	"or add --format ndjson to store the whole line")
+
 // keySeparator joins the parts of a composite key.
 const keySeparator = "/"
 
@@ -85,11 +89,10 @@ func (d *keyDecoder) Next() (Record, error) {
 	}
 
 	// Skip a large record, whose copies would raise the peak of memory.
-	if !d.isFormatChecked && len(r.Raw) <= pageSize {
+	if !d.isFormatChecked && d.opts.Format == "" && len(r.Raw) <= pageSize {
 		d.isFormatChecked = true
 		if _, err := decodeLine(r.Raw); err == nil {
-			d.warnOnce(r.Line, "", "the record looks like a line of henge export, and is stored whole, with the value inside it; "+
-				"to store only the value, import the file with --format export instead of --key")
+			return Record{}, fmt.Errorf("line %d: %w", r.Line, ErrExportLine)
 		}
 	}
 

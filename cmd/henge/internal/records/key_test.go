@@ -96,7 +96,7 @@ func TestCSV_WithoutHeader(t *testing.T) {
 		"semicolons":      {"1;ann;4,50;\n2;bob;1,10;\n", named, "ann bob", nil},
 		"empty last":      {"1\tann\t\n", named, "ann", nil},
 		"empty file":      {"", named, "", nil},
-		"has its header":  {"id,name,amount\n" + rows, named, "ann bob", nil},
+		"has its header":  {"id,name,amount\n" + rows, named, "ann bob", []string{"line 1: skipping blank rows and repeated headers"}},
 		"too few names":   {rows, Options{Key: "id", Columns: columns[:2]}, "", []string{"--columns names 2 fields, but line 1 has 3"}},
 		"long row":        {rows + "3,eve,1,2\n", named, "ann bob", []string{"line 3: 4 fields, but --columns names 3"}},
 		"short first row": {"3,eve\n" + rows, Options{Key: "name", Columns: columns, Delimiter: ","}, "eve ann bob", nil},
@@ -120,7 +120,7 @@ func TestCSV_AmbiguousDelimiter(t *testing.T) {
 		"decimal commas": {amounts, named, "1;4 2;3", []string{
 			warning + `";" as the delimiter; using ","; if that is wrong, delete the imported keys and add --delimiter ";"`,
 		}},
-		"tab":        {"1\tSmith, Ann\n", named, "1\tSmith", []string{warning + `"\t"`}},
+		"tab":        {"1\tSmith, Ann\n", named, "1\tSmith", []string{warning + `"\t"`, "line 1: removing spaces"}},
 		"explicit":   {amounts, Options{Key: "id", Columns: columns, Delimiter: ";"}, "1 2", nil},
 		"sep line":   {"sep=;\n" + amounts, named, "1 2", nil},
 		"one column": {"1\n2\n", Options{Key: "id", Columns: columns[:1]}, "1 2", nil},
@@ -129,14 +129,15 @@ func TestCSV_AmbiguousDelimiter(t *testing.T) {
 	}
 }
 
-// A file of henge export that is imported with --key gets one warning, even after jq has reformatted it.
-func TestKey_WarnsOfExport(t *testing.T) {
+// A file of henge export that is imported with --key is rejected, even after jq has reformatted it.
+func TestKey_RejectsExport(t *testing.T) {
 	byKey := Options{Key: "key"}
-	warning := []string{"warning: line 1: the record looks like a line of henge export"}
+	rejection := []string{"line 1: the record looks like a line of henge export"}
 	for name, c := range map[string]keyCase{
-		"text":         {`{"key":"a","value":"x"}` + "\n" + `{"key":"b","base64":"AP8="}`, byKey, "a b", warning},
-		"nested key":   {`{"key":"a","json":{"sku":"s"},"content_type":"application/json"}`, Options{Key: "json.sku"}, "s", warning},
-		"reformatted":  {"[{\n  \"json\": 1,\n  \"key\": \"a\"\n}]", byKey, "a", warning},
+		"text":         {`{"key":"a","value":"x"}` + "\n" + `{"key":"b","base64":"AP8="}`, byKey, "", rejection},
+		"nested key":   {`{"key":"a","json":{"sku":"s"},"content_type":"application/json"}`, Options{Key: "json.sku"}, "", rejection},
+		"reformatted":  {"[{\n  \"json\": 1,\n  \"key\": \"a\"\n}]", byKey, "", rejection},
+		"named format": {`{"key":"a","value":"x"}`, Options{Key: "key", Format: NDJSON}, "a", nil},
 		"other fields": {`{"key":"a","value":"x","note":""}`, byKey, "a", nil},
 		"no value":     {`{"key":"a"}`, byKey, "a", nil},
 		"table":        {"key,value\na,x", byKey, "a", nil},

@@ -80,6 +80,8 @@ type Options struct {
 	Encoding  string // encoding name; if empty, detected from the first bytes
 
 	Backslashes  bool         // in CSV, a backslash escapes the next character
+	Verbatim     bool         // in CSV, every row after the header is data, and its fields are stored as they are
+	DynamoDB     bool         // the JSON records are items of DynamoDB, which are stored as plain JSON
 	ExpiresField string       // field that holds each record's expiry; in JSON, a dotted path
 	Notify       func(string) // receives warnings about the input; optional
 
@@ -103,6 +105,16 @@ func (o Options) notifyf(format string, args ...any) {
 type Input struct {
 	Decoder
 	Preamble []byte // BOM and CSV header, which must precede Record.Raw to import it again
+
+	pages *pathDecoder // nil without Options.Records
+}
+
+// NextPageField returns the field with which the last page of an input that has been read refers to a further page, or "".
+func (in *Input) NextPageField() string {
+	if in.pages == nil {
+		return ""
+	}
+	return in.pages.nextPage
 }
 
 // Open returns a decoder for r. In NDJSON and CSV, the key of each record comes from the field o.Key; if only o.Records
@@ -122,6 +134,10 @@ func Open(r io.Reader, o Options) (*Input, error) {
 		return nil, errors.New("read a file of henge export with --format export; for any other, name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead")
 	case len(o.Columns) > 0 && (o.Records != "" || o.Format != "" && o.Format != CSV):
 		return nil, errors.New("--columns applies only to CSV")
+	case o.Verbatim && (o.Records != "" || o.DynamoDB || o.Format != "" && o.Format != CSV):
+		return nil, errors.New("--verbatim applies only to CSV")
+	case o.DynamoDB && (len(o.Columns) > 0 || o.Format != "" && o.Format != NDJSON):
+		return nil, errors.New("--dynamodb applies only to JSON")
 	}
 	if err := o.validateKeyFormat(); err != nil {
 		return nil, err
@@ -147,6 +163,9 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	if err == nil && o.ExpiresField != "" {
 		in.Decoder = &expiryDecoder{Decoder: in.Decoder, field: o.ExpiresField, notifyf: o.notifyf}
 	}
+	if err == nil && o.DynamoDB { // last, because the expiry depends on the type of its attribute
+		in.Decoder = dynamoDBDecoder{in.Decoder}
+	}
 	return in, err
 }
 
@@ -163,11 +182,12 @@ func newInput(t *textReader, o *Options) (*Input, error) {
 		return &Input{Decoder: &jsonDecoder{values: values, decode: warnOfConsulExport(values, o.notifyf)}}, nil
 	}
 	if o.Records != "" {
-		return &Input{Decoder: &pathDecoder{values: &valueReader{text: text}, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}}, nil
+		pages := &pathDecoder{values: &valueReader{text: text}, path: strings.TrimPrefix(o.Records, "."), key: o.Key}
+		return &Input{Decoder: pages, pages: pages}, nil
 	}
 
 	// Try CSV first. Unless the input is known to be a table, a failure falls back to JSON.
-	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes || len(o.Columns) > 0)
+	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes || o.Verbatim || len(o.Columns) > 0)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
 		d, err := newCSVDecoder(text, *o)
 		switch {

@@ -1,12 +1,11 @@
-package main
+// Package diskreserve keeps exports and backups from filling a disk. A node may share that disk, as it does in a container.
+package diskreserve
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -24,21 +23,25 @@ const (
 	diskCheckBytes = 1 << 20
 )
 
-// reserveWriter writes to a file until its disk is nearly full. A node may share that disk, as it does in a container.
-type reserveWriter struct {
-	file      *os.File
+// ErrFull means that a write would use the reserve.
+var ErrFull = errors.New("not enough disk space")
+
+type writer struct {
+	file      io.Writer
+	path      string
 	disks     vfs.FS
 	remedy    string
 	unchecked int // bytes since the last successful check
 }
 
-// keepDiskReserve returns a writer for the file, whose error for a nearly full disk ends with the given remedy.
-func (a *app) keepDiskReserve(file *os.File, remedy string) io.Writer {
-	return &reserveWriter{file: file, disks: cmp.Or(a.disks, vfs.Default), remedy: remedy}
+// NewWriter returns a writer for a file on the disk of the given path. Once that is nearly full, it fails with ErrFull and the
+// remedy. disks may be nil.
+func NewWriter(file io.Writer, path string, disks vfs.FS, remedy string) io.Writer {
+	return &writer{file: file, path: path, disks: cmp.Or(disks, vfs.Default), remedy: remedy}
 }
 
 // Write implements io.Writer.
-func (w *reserveWriter) Write(p []byte) (int, error) {
+func (w *writer) Write(p []byte) (int, error) {
 	w.unchecked += len(p)
 	if w.unchecked >= diskCheckBytes {
 		if err := w.checkRoomFor(len(p)); err != nil {
@@ -49,20 +52,19 @@ func (w *reserveWriter) Write(p []byte) (int, error) {
 	return w.file.Write(p)
 }
 
-func (w *reserveWriter) checkRoomFor(size int) error {
-	dir := filepath.Dir(w.file.Name())
-	usage, err := w.disks.GetDiskUsage(dir)
+func (w *writer) checkRoomFor(size int) error {
+	usage, err := w.disks.GetDiskUsage(w.path)
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cannot read free disk space of %s: %w", dir, err)
+		return fmt.Errorf("cannot read free disk space of %s: %w", w.path, err)
 	}
 
 	// Some network file systems report no size, which makes the reserve zero.
 	reserve := min(maxDiskReserve, usage.TotalBytes/diskReserveDivisor)
 	if reserve > 0 && usage.AvailBytes < reserve+uint64(size) {
-		return fmt.Errorf("not enough disk space in %s: %s must stay free for any node on that disk; %s", dir, request.Size(reserve), w.remedy)
+		return fmt.Errorf("%w in %s: %s must stay free for any node on that disk; %s", ErrFull, w.path, request.Size(reserve), w.remedy)
 	}
 	return nil
 }
