@@ -95,8 +95,14 @@ func TestSplit_FirstWriteSucceedsDuringRebalance(t *testing.T) {
 // Unresponsive nodes that gossip still lists must not use up a read's limit on fallbacks.
 func TestSplit_ReadFindsLastFallback(t *testing.T) {
 	afterSplit(t, func(*Lab) { time.Sleep(3 * time.Second) }, func(t *testing.T, l *Lab, key string) {
-		if _, err := l.Node("n1").Process().Bucket("default").Get(t.Context(), key, henge.ReadOptions{}); !errors.Is(err, henge.ErrNotFound) {
-			t.Errorf("get %s: %v; want not found", key, err)
+		value, err := l.Node("n1").Process().Bucket("default").Get(t.Context(), key, henge.ReadOptions{})
+
+		want := henge.ErrNotFound
+		if value.Answers.Primary == 0 {
+			want = henge.ErrNoReplica
+		}
+		if !errors.Is(err, want) || value.Answers.Got != 2 {
+			t.Errorf("get %s: %v after %d responses; want %v after those of n1 and n2", key, err, value.Answers.Got, want)
 		}
 	})
 }
