@@ -145,7 +145,7 @@ type ScanPage = request.ScanPage
 //	    Equal []any  // the values of its first fields
 //
 //	    // Prefix, From and Before apply to the field after those. It must begin with Prefix, which requires a string field,
-//	    // and lie in [From, Before). Nil and the empty string set no condition.
+//	    // and lie in [From, Before). Nil and the empty string set no condition. A zero time in Before is an error.
 //	    Prefix       string
 //	    From, Before any
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/indexes"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -33,6 +34,10 @@ func (c *call) handleDeleteRange() int {
 	}
 
 	opts := p.scanOptions(&c.r.Header)
+	if err := indexes.CheckDeleteBounds(&opts); err != nil { // kv.DeleteRange checks too, but blameScan would name another parameter
+		return c.fail(problem.Field("prefix", err))
+	}
+
 	opts.Limit = min(cmp.Or(opts.Limit, maxRangeDeletes), maxRangeDeletes)
 	n, err := kv.DeleteRange(c.r.Context, callBucket{c}, opts)
 

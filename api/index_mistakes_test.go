@@ -121,3 +121,63 @@ func TestIndex_WarningFollowsValues(t *testing.T) {
 		}
 	})
 }
+
+// A value for @partition that finds nothing only because the keys encode it is an error. A partition key without matches
+// or without keys is not.
+func TestQuery_UnencodedPartition(t *testing.T) {
+	withNodeAndClient(t, func(t *testing.T, admin indexAdmin, create func(string) kv.Bucket) {
+		b := create("readings~device")
+		must.Do(t, admin.EnsureIndex(t.Context(), "readings~device", "ix", "@partition", "status"))
+		for _, part := range []string{kv.KeyString("d1"), kv.KeyInt(17), kv.KeyInt(-4), kv.KeyString("both"), "both/"} {
+			putSiblings(t, b, part+"1", `{"status":"ok"}`)
+		}
+
+		for value, function := range map[any]string{
+			"d1": "kv.KeyString", 17: "kv.KeyInt", -4: "kv.KeyInt",
+			"d2": "", 18: "", "both": "", "d1!": "", kv.KeyString("d1"): "",
+		} {
+			keys, err := scanKeys(t, b, request.ScanOptions{Query: &request.Query{Index: "ix", Equal: []any{value, "failed"}}})
+			isRight := err == nil
+			if function != "" {
+				isRight = errors.Is(err, request.ErrBadParam) && strings.Contains(err.Error(), function)
+			}
+			if !isRight || keys != nil {
+				t.Errorf("%v lists %q, %v; want nothing, and an error that names %q", value, keys, err, function)
+			}
+		}
+	})
+}
+
+// A bound that is only a sort key deletes nothing, in any bucket. A whole key is accepted even if it excludes no key.
+func TestDeleteRange_SortKeyAsBound(t *testing.T) {
+	withNodeAndClient(t, func(t *testing.T, _ indexAdmin, create func(string) kv.Bucket) {
+		for _, name := range []string{"orders", "orders~customer"} {
+			b := create(name)
+			for _, key := range []string{"17/2024", "17/2026", "d1/2024", "d1/2026", "17#2026"} {
+				putSiblings(t, b, key, "v")
+			}
+
+			for _, o := range []request.ScanOptions{
+				{Prefix: "17/", Before: "2025"},
+				{Prefix: "d1/", From: "2025"},
+				{Prefix: "17/20", From: "17/2025", Before: "2027"},
+				{Prefix: "17#", Before: "2025"},
+			} {
+				if n, err := kv.DeleteRange(t.Context(), b, o); n != 0 || !errors.Is(err, request.ErrBadParam) {
+					t.Errorf("%s: %+v has deleted %d keys, %v", name, o, n, err)
+				}
+			}
+
+			for _, o := range []request.ScanOptions{
+				{Prefix: "17/", Before: "17/2025"},
+				{Prefix: "d1/2024", From: "d1/2000", Before: "d1/2025"},
+				{Prefix: "d1/", Before: "2025"}, // excludes every key
+			} {
+				must.Get(kv.DeleteRange(t.Context(), b, o))(t)
+			}
+			if left := must.Get(scanKeys(t, b, request.ScanOptions{Sorted: true}))(t); !slices.Equal(left, []string{"17#2026", "17/2026", "d1/2026"}) {
+				t.Errorf("%s: %q are left", name, left)
+			}
+		}
+	})
+}

@@ -17,7 +17,7 @@ func TestDeleteRange_Pages(t *testing.T) {
 	for _, k := range []string{"a", "b1", "b2", "b3", "c"} {
 		requireStatus(t, doRequest(t, h, newRequest("PUT", defaultKeys+"/"+k, "v")), 204)
 	}
-	for _, query := range []string{"", "?limit=5", "?prefix=", "?prefix=&before=c", "?from=a&before=", "?prefix=b&cursor=!", "?prefix=b&w=9"} {
+	for _, query := range []string{"", "?limit=5", "?prefix=", "?prefix=&before=c", "?from=a&before=", "?prefix=b&cursor=!", "?prefix=b&w=9", "?prefix=b&from=2", "?prefix=b&before=z&dry_run=true"} {
 		requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+query, "")), 400)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+"?prefix=b", `{"before":"b2"}`)), 400)

@@ -3,8 +3,9 @@ package kv
 import (
 	"fmt"
 	"math"
-	"strings"
 	"time"
+
+	"github.com/hengedb/henge/internal/indexes"
 )
 
 // KeyString encodes a string as one part of a key. Concatenate it with other parts, such as [KeyTime] and [KeyInt]:
@@ -15,30 +16,15 @@ import (
 // Each part ends with its only slash, so the first is the partition key in a bucket that has those.
 //
 // "alice" becomes "alice!/". With a slash alone, it would sort after "alice-2".
-func KeyString(s string) string {
-	var part strings.Builder
-	for i, c := range []byte(s) {
-		switch {
-		case c <= '%': // so that every byte sorts after the final '!'
-			fmt.Fprintf(&part, "%%%02X", c)
-		case c == '/': // between its neighbors '.' and '0'
-			part.WriteString(".~2")
-		case c == '.' && s[i+1:] >= "~": // before the escaped slash
-			part.WriteString(".~1")
-		default:
-			part.WriteByte(c)
-		}
-	}
-	return part.String() + "!/"
-}
+func KeyString(s string) string { return indexes.KeyString(s) }
 
 // KeyInt encodes an integer as one part of a key; see [KeyString]. It has 20 digits whatever its type. A negative number
 // is a minus sign and its distance from the lowest int64.
 func KeyInt[T ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64](n T) string {
 	if n < 0 {
-		return fmt.Sprintf("-%019d/", int64(n)-math.MinInt64)
+		return indexes.KeyNegative(int64(n))
 	}
-	return fmt.Sprintf("%020d/", uint64(n))
+	return indexes.KeyUint(uint64(n))
 }
 
 // KeyTime encodes an instant as one part of a key; see [KeyString]. It is RFC 3339 in UTC, with nine decimal places.

@@ -60,6 +60,10 @@ func TestDelete_BoundWithoutPartitionKey(t *testing.T) {
 		t.Errorf("the delete has printed %q and left %q", r.err, left)
 	}
 
-	// An ordinary bucket keeps its released behavior.
-	wantContains(t, "ordinary bucket", s.run(exit.OK, "delete", "--yes", "--prefix", "1042/", "--before", "2025").err, "warning")
+	// In an ordinary bucket, only a bound that would delete the whole prefix is refused.
+	s.run(exit.OK, "put", "1042/2026-11-30", "x")
+	wantContains(t, "all keys", s.run(exit.Usage, "delete", "--yes", "--prefix", "1042/", "--before", "2025").err, "use --before 1042/2025")
+	wantContains(t, "no slash", s.run(exit.Usage, "delete", "--dry-run", "--prefix", "1042", "--before", "2025").err, "a bound is a whole key")
+	wantContains(t, "no keys", s.run(exit.OK, "delete", "--yes", "--prefix", "1042/", "--from", "2025").err, "warning")
+	s.run(exit.OK, "get", "1042/2026-11-30")
 }

@@ -74,6 +74,11 @@ func FormatQuery(o *request.ScanOptions) (c Conditions, err error) {
 	c.Before = format(cmp.Or[any](q.Before, ""))
 	c.FromType = boundType(q.From, c.From)
 	c.BeforeType = boundType(q.Before, c.Before)
+
+	// An unset time must not mean "no bound", or a range delete with an unset cutoff would delete everything.
+	if before, _, isTime := isotime.Parse(c.Before); c.BeforeType == TypeTime && isTime && before.IsZero() {
+		return c, &QueryError{q.Index, "the bound Before is the zero time, which selects nothing; leave it nil to set no bound"}
+	}
 	return c, err
 }
 

@@ -54,7 +54,7 @@ func TestFormatQuery_BoundTypes(t *testing.T) {
 		{50, TypeNumber},
 		{decimal{5000}, TypeNumber},
 		{&decimal{-5000}, TypeNumber},
-		{struct{ time.Time }{}, TypeTime},
+		{struct{ time.Time }{time.Unix(1e9, 0)}, TypeTime},
 		{"50", ""},
 		{postalCode("01067"), ""},
 		{hexID{0x20, 0x00}, ""},

@@ -50,9 +50,20 @@ test('typed values and pages', async () => {
     const [second] = await collect(orders.scan({ ...query, cursor: first.cursor }))
     assert.deepEqual([first.key, second.key, second.value.total], ['o2', 'o3', 0])
   }
-  for (const options of [{ equal: 'paid' }, { equal: [undefined] }, { from: NaN }, { index: '' }, { after: 'o1' }]) {
+  for (const options of [{ equal: 'paid' }, { equal: undefined }, { eq: undefined }, { equal: [undefined] }, { from: NaN }, { index: '' }, { after: 'o1' }]) {
     await assert.rejects(collect(orders.keys({ index: 'ix', ...options })), TypeError)
   }
+})
+
+test('time as a bound of keys', async () => {
+  const readings = await create('readings')
+  const [early, noon] = [new Date('2026-11-02T11:30:00Z'), new Date('2026-11-02T12:00:00Z')]
+  for (const time of [early, noon]) await readings.put(time.toISOString(), 1)
+
+  for (const options of [{ from: noon }, { before: noon }, { prefix: noon }, { before: noon, after: 'a' }]) {
+    await assert.rejects(collect(readings.keys(options)), /not a Date/)
+  }
+  assert.deepEqual(await collect(readings.keys({ before: noon.toISOString() })), [early.toISOString()])
 })
 
 test('eq is a synonym', async () => {

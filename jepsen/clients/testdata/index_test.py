@@ -67,9 +67,21 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual((first.key, second.key, second.value["total"]), ("o2", "o3", 0))
 
         invalid: Any = [{"equal": "paid"}, {"equal": [None]}, {"start": float("nan")}, {"start": datetime(2026, 1, 1)}]
-        for options in [*invalid, {"index": ""}, {"after": "o1"}]:
+        for options in [*invalid, {"index": ""}, {"after": "o1"}, {"equal": None}, {"eq": None}]:
             with self.assertRaises((TypeError, ValueError)):
                 await complete(orders.keys(**{"index": "ix", **options}))
+
+    async def test_time_as_bound_of_keys(self) -> None:
+        readings = await self.create("readings")
+        early, noon = (datetime(2026, 11, 2, hour, tzinfo=UTC) for hour in (11, 12))
+        for time in (early, noon):
+            await complete(readings.put(time.isoformat(), 1))
+
+        for options in [{"start": noon}, {"before": noon}, {"prefix": noon}, {"before": noon, "after": "a"}]:
+            with self.assertRaisesRegex(TypeError, "not a datetime"):
+                await complete(readings.keys(**options))
+        self.assertEqual(await complete(readings.keys(before=noon.isoformat())), [early.isoformat()])
+        self.assertEqual(await complete(readings.keys(before=noon.date())), [])
 
     async def test_eq_is_a_synonym(self) -> None:
         orders = await self.create("synonym")

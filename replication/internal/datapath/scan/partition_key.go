@@ -1,8 +1,10 @@
 package scan
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/hengedb/henge/internal/indexes"
 	"github.com/hengedb/henge/replication/request"
@@ -42,4 +44,34 @@ func (s *scanRequest) explainQuorumError(err error) error {
 		remedy += "; with r=1, one replica of each partition is enough, but the result can be stale"
 	}
 	return fmt.Errorf("%w; %s", err, remedy)
+}
+
+// checkPartitionValue fails a query that has found nothing only because its value for @partition is not encoded like the
+// keys, as with "alice" for keys that begin with kv.KeyString("alice"). Only the keys can show that, because "alice" is
+// right for the key "alice/1". A value with a final slash is a key part already, so it costs no further read.
+func (s *scanRequest) checkPartitionValue(ctx context.Context) error {
+	if s.query == nil || s.query.partitionValue == "" || strings.HasSuffix(s.query.partitionValue, "/") {
+		return nil
+	}
+
+	// The query has its result, so a failed read here must not fail it.
+	probe := func(prefix string) (exists, isKnown bool) {
+		o := request.ScanOptions{Prefix: prefix, Limit: 1, Page: new(request.ScanPage), R: s.options.R, Timeout: s.options.Timeout}
+		for _, err := range s.scanner.Scan(ctx, s.Bucket.Name, o, 0) {
+			return err == nil, err == nil
+		}
+		return false, !o.Page.More
+	}
+
+	for _, encoded := range indexes.KeyPartsOf(s.query.partitionValue) {
+		if exists, _ := probe(encoded.Part); !exists {
+			continue
+		}
+		if exists, isKnown := probe(s.query.partitionValue + "/"); exists || !isKnown {
+			return nil
+		}
+		reason := fmt.Sprintf("no key has the value for @partition as it is written, but some have it as %s encodes it; pass it as it appears in the keys", encoded.Function)
+		return &indexes.QueryError{Index: s.query.index.Name, Reason: reason}
+	}
+	return nil
 }
