@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // A range delete with a typed bound on an untyped field fails before it deletes a value outside the range, and succeeds
-// if it meets none.
+// if it meets none. The index has the rules that compare JSON numbers as text too.
 func TestDeleteRange_UntypedField(t *testing.T) {
 	type label string
 	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -46,6 +47,7 @@ func TestDeleteRange_UntypedField(t *testing.T) {
 
 	withNodeAndClient(t, func(t *testing.T, admin indexAdmin, create func(string) kv.Bucket) {
 		b := create("b")
+		must.Get(admin.CreateIndexAtLevel(t.Context(), "b", "ix", formatlevel.TimeLayouts, "case", "v/*"))(t)
 		must.Do(t, admin.EnsureIndex(t.Context(), "b", "ix", "case", "v/*"))
 		for name, c := range cases {
 			for key := range strings.FieldsSeq(c.values) {
@@ -67,6 +69,28 @@ func TestDeleteRange_UntypedField(t *testing.T) {
 			if left := strings.ReplaceAll(strings.Join(keys, " "), name+"/", ""); left != c.left {
 				t.Errorf("%s: %s are left, want %s", name, left, c.left)
 			}
+		}
+	})
+}
+
+// In a new index, a number as a bound compares JSON numbers as numbers. It still fails at a string that it would misjudge.
+func TestDeleteRange_UntypedNumbers(t *testing.T) {
+	withNodeAndClient(t, func(t *testing.T, admin indexAdmin, create func(string) kv.Bucket) {
+		b := create("b")
+		must.Do(t, admin.EnsureIndex(t.Context(), "b", "ix", "case", "total"))
+		for key, total := range map[string]string{"9": "9", "250": "250", "1000": "1000", "null": "null", "string": `"250"`} {
+			putSiblings(t, b, key, fmt.Sprintf(`{"case":%t,"total":%s}`, key == "string", total))
+		}
+
+		below50 := func(isString bool) request.ScanOptions {
+			return request.ScanOptions{Query: &request.Query{Index: "ix", Equal: []any{isString}, Before: 50}}
+		}
+		must.Get(kv.DeleteRange(t.Context(), b, below50(false)))(t)
+		if _, err := kv.DeleteRange(t.Context(), b, below50(true)); !errors.Is(err, request.ErrBadParam) {
+			t.Errorf("with a string: %v, want ErrBadParam", err)
+		}
+		if left := must.Get(scanKeys(t, b, request.ScanOptions{Sorted: true}))(t); !slices.Equal(left, []string{"1000", "250", "null", "string"}) {
+			t.Errorf("%q are left", left)
 		}
 	})
 }
@@ -109,7 +133,9 @@ func TestIndex_WarningFollowsValues(t *testing.T) {
 		for _, step := range []struct{ key, value, warning, example string }{
 			{"secret1", `{}`, "omitempty", `key "secret1"`},
 			{"secret2", `{"done":true,"total":"950"}`, "", ""},
-			{"secret3", `{"done":true}`, `omits 1 of 3 sampled values because field "total" is missing`, `key "secret3"`},
+			{"secret3", `{"done":true}`, "", ""},
+			{"secret3", `{"done":true,"total":1200}`, "", ""},
+			{"secret3", `{"done":true,"Total":1}`, `later field omits 1 of 3 sampled values because field "total" is missing`, `key "secret3"`},
 			{"secret3", `{"done":true,"total":"1200"}`, `index "total:number"`, ""},
 		} {
 			putSiblings(t, b, step.key, step.value)

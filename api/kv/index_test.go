@@ -121,3 +121,35 @@ func TestEnsureIndex_EmbedOption(t *testing.T) {
 		check(field, kv.EnsureIndex[customer](t.Context(), new(indexCounter), "b", "ix", field), isValid)
 	}
 }
+
+// An index in which Go would give every open ticket the year 1 is rejected. With omitzero or a pointer, it lists only the
+// closed ticket, and has no warning.
+func TestEnsureIndex_UnsetTimes(t *testing.T) {
+	type ticket struct {
+		Queue    string
+		Filled   time.Time  `json:"filled,omitempty"`
+		Zero     time.Time  `json:"zero,omitzero"`
+		Both     time.Time  `json:"both,omitempty,omitzero"`
+		Optional *time.Time `json:"optional,omitempty"`
+	}
+	ctx := t.Context()
+	node, _ := startNodeAndClient(t)
+	tickets := kv.JSON[ticket]{Bucket: must.Get(node.OpenBucket(ctx, "tickets", henge.BucketSettings{}))(t)}
+	closed := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	must.Get(tickets.Create(ctx, "closed", ticket{"q", closed, closed, closed, &closed}))(t)
+	must.Get(tickets.Create(ctx, "open", ticket{Queue: "q"}))(t)
+
+	wantError(t, kv.EnsureIndex[ticket](ctx, node, "tickets", "filled", "filled:time"), henge.ErrBadParam)
+	for _, name := range []string{"zero", "both", "optional"} {
+		must.Do(t, kv.EnsureIndex[ticket](ctx, node, "tickets", name, "Queue", name+":time"))
+
+		var keys []string
+		for e, err := range tickets.Scan(ctx, henge.ScanOptions{Query: &henge.Query{Index: name, Equal: []any{"q"}, Before: closed.Add(1)}}) {
+			must.Do(t, err)
+			keys = append(keys, e.Key)
+		}
+		if warning := must.Get(node.Index(ctx, "tickets", name))(t).Warning; strings.Join(keys, " ") != "closed" || warning != "" {
+			t.Errorf("%s lists %q, and warns %q", name, keys, warning)
+		}
+	}
+}

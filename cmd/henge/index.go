@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,20 +35,21 @@ flag --index of henge keys and henge export.`,
 func (a *app) indexCreate() *cobra.Command {
 	var f bucketTarget
 	var wait bool
+	var level int
 	cmd := f.withClient(&cobra.Command{
 		Use:   "create NAME FIELD... --bucket BUCKET",
 		Short: "Create an index, and wait until it is ready",
 		Long: `Creates an index of one to four fields, which requires a majority of the voters. A field is a
 path in the values, with an optional type:
 
-  address/city   a string, compared by its bytes
+  address/city   a string, compared by its bytes, or a JSON number
   total:number   a number, or a string that contains one
   created:time   a date or time in ISO 8601
   'tags/*'       every element of an array, or field of an object
   @partition     the key's partition key, as the first field
 
-A value is not in the index if it lacks one of the fields, or if that has another type. The
-command warns if a sample of the values suggests a mistake.
+A value is not in the index if it lacks the first field, not counting @partition, or if that
+has another type. The command warns if a sample of the values suggests a mistake.
 
 The nodes build the index in the background, so interrupting the command does not stop them.
 Run it again to continue waiting. It fails if the index exists with other fields.`,
@@ -57,7 +59,7 @@ Run it again to continue waiting. It fails if the index exists with other fields
 			return exactArgs("an index name", "its fields")(cmd, args[:min(len(args), 2)])
 		},
 	}, func(ctx context.Context, c *client.Client, args []string) error {
-		index, err := c.CreateIndex(ctx, f.bucket, args[0], args[1:]...)
+		index, err := c.CreateIndexAtLevel(ctx, f.bucket, args[0], level, args[1:]...)
 		if err == nil && wait && !index.Ready {
 			index, err = a.awaitIndex(ctx, c, f.bucket, index)
 		}
@@ -70,6 +72,7 @@ Run it again to continue waiting. It fails if the index exists with other fields
 	})
 
 	f.addBucketFlag(cmd, "bucket to index")
+	cmd.Flags().IntVar(&level, "level", 0, "give the index the rules of an earlier format level, to copy an outdated one")
 	cmd.Flags().BoolVar(&wait, "wait", true, "show progress until the index is ready")
 	return cmd
 }
@@ -175,8 +178,19 @@ func (a *app) showIndexes(result any, all []bucketIndex) error {
 		fields := humanize.EscapeUnprintable(humanize.ShellCommand(index.Fields...))
 		rows = append(rows, []string{index.Bucket, index.Name, fields, describeIndexState(index.Index)})
 		a.printIndexWarning(index.Bucket, index.Index)
+		if index.Outdated {
+			a.warn(describeRebuild(index))
+		}
 	}
 	return a.printer().Result(result, func(w io.Writer) error { return output.Table(w, rows) })
+}
+
+// describeRebuild says how an outdated index differs from a new one, and how to replace it.
+func describeRebuild(index bucketIndex) string {
+	create := humanize.ShellCommand(slices.Concat([]string{"henge", "index", "create", "NEW_NAME"}, index.Fields, []string{"--bucket", index.Bucket})...)
+	return humanize.EscapeUnprintable(fmt.Sprintf("%s in %s keeps the rules of format level %d, so it can omit values that lack a later field, or sort "+
+		"numbers as text. To rebuild it, run %s, switch your queries to that index, and drop this one. "+
+		"Check your range deletes first, because they can select more keys.", index.Name, index.Bucket, index.Level, create))
 }
 
 func (a *app) printIndexWarning(bucket string, index request.Index) {

@@ -160,3 +160,16 @@ func TestIndex_WarnsAfterImport(t *testing.T) {
 		}
 	}
 }
+
+// The list says how to rebuild an index with earlier rules, unless they make no difference for its fields.
+func TestIndex_ListExplainsRebuild(t *testing.T) {
+	s := startNode(t)
+	s.run(exit.OK, "index", "create", "new", "status", "created:time")
+	s.run(exit.OK, "index", "create", "typed", "total:number", "--level", "9")
+	if r := s.run(exit.OK, "index", "list"); r.err != "" {
+		t.Errorf("needless warning: %s", r.err)
+	}
+
+	s.run(exit.OK, "index", "create", "old", "status", "created:time", "--level", "9")
+	wantContains(t, "list", s.run(exit.OK, "index", "list").err, "old in default keeps the rules of format level 9", "henge index create NEW_NAME status created:time --bucket default")
+}

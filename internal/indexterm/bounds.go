@@ -8,19 +8,22 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// BoundCheck detects the values that a query selects only because it compares numbers or times as text, as it does in a
-// field without a type. Such a query cannot be rejected in advance, because it is right for numbers of one width.
+// BoundCheck detects the values that a query selects only because it compares numbers or times as text. A field
+// without a type does that with strings, and before formatlevel.CompleteIndexes also with JSON numbers. Such a query cannot
+// be rejected in advance, because it is right for numbers of one width.
 type BoundCheck struct {
 	index        *Index
-	entries      Range
-	position     int    // of the field to which the bounds apply
-	kind         string // the type that this field lacks
+	selected     Selection
+	unbounded    Selection // what the query would select without its bounds
+	position     int       // of the field to which the bounds apply
+	kind         string    // the type that this field lacks
 	from, before typedBound
 }
 
-// typedBound is a bound as a component of its own type. It is zero if the bound is a string or absent.
+// typedBound is a bound as a component of its own type.
 type typedBound struct {
-	encode    encoder
+	asText    string  // its component in the index, without a tag; empty if there is no bound
+	encode    encoder // nil if the bound is a string
 	component string
 }
 
@@ -30,15 +33,17 @@ func (ix *Index) NewBoundCheck(equal []string, next Range, fromKind, beforeKind 
 	if fromKind == "" && beforeKind == "" {
 		return nil, nil
 	}
-	entries, err := ix.Select(equal, next)
+	selected, err := ix.Select(equal, next)
 	if err != nil || ix.fields[len(equal)].kind != kindString {
 		return nil, err
 	}
 
-	c := &BoundCheck{index: ix, entries: entries, position: len(equal)}
+	c := &BoundCheck{index: ix, selected: selected, position: len(equal)}
+	c.unbounded, err = ix.Select(equal, Range{Prefix: next.Prefix})
 	parse := func(text, kind string) typedBound {
+		asText, _ := ix.fields[c.position].encodeCondition(text) // Select has accepted it
 		if kind == "" {
-			return typedBound{}
+			return typedBound{asText: asText}
 		}
 		c.kind = kind
 		encode := encoderFor(kind, ring.Level) // nothing is stored, so the level of the index does not matter
@@ -46,7 +51,7 @@ func (ix *Index) NewBoundCheck(equal []string, next Range, fromKind, beforeKind 
 		if !ok {
 			err = fmt.Errorf("a bound of the type %s is not %s", kind, descriptions[kind])
 		}
-		return typedBound{encode, component}
+		return typedBound{asText, encode, component}
 	}
 	c.from = parse(next.From, fromKind)
 	c.before = parse(next.Before, beforeKind)
@@ -60,25 +65,35 @@ func (c *BoundCheck) Matches(key string, value []byte) bool {
 	}
 
 	for entry := range c.index.valueEntries(key, value) {
-		text := strings.Split(entry, componentEnd)[c.position] // numbers and times contain no byte that is escaped
-		isBelow := c.from.isAbove(text, entry, c.entries.From)
-		isBeforeEnd := c.entries.Before == "" || c.before.isAbove(text, entry, c.entries.Before)
-		if strings.HasPrefix(entry, c.entries.Prefix) && !isBelow && isBeforeEnd {
+		if c.isWithinBounds(entry) {
 			return true
 		}
 	}
 	return false
 }
 
+func (c *BoundCheck) isWithinBounds(entry string) bool {
+	text := componentAt(entry, c.position) // numbers and times contain no byte that is escaped
+	if c.index.fields[c.position].isTagged {
+		var isString bool
+		if text, isString = strings.CutPrefix(text, stringTag); !isString {
+			return c.selected.Contains(entry)
+		}
+	}
+
+	isBeforeEnd := c.before.asText == "" || c.before.isAbove(text)
+	return c.unbounded.Contains(entry) && !c.from.isAbove(text) && isBeforeEnd
+}
+
 // isAbove reports whether the bound is above the text of a field. If that does not have the bound's type, the order of the
-// index decides, in which the field is at entry and the bound at boundEntry.
-func (b typedBound) isAbove(text, entry, boundEntry string) bool {
+// index decides.
+func (b typedBound) isAbove(text string) bool {
 	if b.encode != nil {
 		if component, ok := b.encode(text); ok {
 			return b.component > component
 		}
 	}
-	return boundEntry > entry
+	return b.asText > text+componentEnd
 }
 
 // Explain says why the query fails at a value that does not match, without quoting it.

@@ -38,6 +38,42 @@ func (encode encoder) accepts(text string) bool {
 	return ok
 }
 
+// The components that an index has from formatlevel.CompleteIndexes on; see the package comment.
+const (
+	absentComponent = ""
+	minComponent    = "\x02" // above componentEnd, which follows absentComponent, and at most any other component
+
+	numberTag = "n"
+	stringTag = "s"
+	// numberEnd is lower than any digit, so that the text which follows it orders only equal numbers, such as 10 and 1e1.
+	numberEnd = " "
+)
+
+// encodeJSON returns the component of a JSON value, if that has the field's type.
+func (f *field) encodeJSON(value []byte) (component string, ok bool) {
+	if !isScalar(value) {
+		return "", false
+	}
+
+	text := string(unquote(value))
+	if f.isTagged && value[0] != '"' {
+		if component, isNumber := encodeTaggedNumber(text); isNumber {
+			return component, true
+		}
+	}
+
+	component, ok = f.encode(text)
+	if f.isTagged {
+		component = stringTag + component
+	}
+	return component, ok
+}
+
+func encodeTaggedNumber(text string) (string, bool) {
+	number, ok := encodeNumber(text)
+	return numberTag + number + numberEnd + text, ok
+}
+
 // describeMismatch completes a sentence about a text that the field cannot encode, without quoting it.
 func (f *field) describeMismatch(text string) string {
 	if f.kind == kindTime {

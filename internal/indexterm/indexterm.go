@@ -11,6 +11,13 @@
 //	           +---+-----+
 //
 // A component contains no byte below 2, so entries sort by their fields and then by key.
+//
+// From formatlevel.CompleteIndexes on, an index has two more rules. A later field without a value of its type has the
+// empty component, which sorts first and lies in no range. And the component of a field without a type begins with a tag,
+// so that it is never empty, and JSON numbers sort numerically before all strings:
+//
+//	number     "n" | encodeNumber(text) | " " | text
+//	other      "s" | encodeString(text)
 package indexterm
 
 import (
@@ -21,6 +28,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/causal/document"
@@ -58,6 +66,9 @@ type field struct {
 	path   []string
 	kind   string
 	encode encoder
+
+	isOptional bool // a value has entries even without this field
+	isTagged   bool // it has no type, and sorts JSON numbers as numbers
 }
 
 var pathUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
@@ -72,6 +83,10 @@ func Parse(era ring.Era, def ring.Index) *Index {
 		path, kind, _ := strings.Cut(text, ":")
 		kind = cmp.Or(kind, kindString)
 		f := field{name: path, kind: kind, encode: encoderFor(kind, def.Level)}
+		if def.Level >= formatlevel.CompleteIndexes && path != ring.PartitionField {
+			f.isOptional = i > 1 || i == 1 && def.Fields[0] != ring.PartitionField // every key has a partition key
+			f.isTagged = kind == kindString
+		}
 		for name := range strings.SplitSeq(path, "/") {
 			f.path = append(f.path, pathUnescaper.Replace(name))
 		}
@@ -81,6 +96,17 @@ func Parse(era ring.Era, def ring.Index) *Index {
 		ix.fields = append(ix.fields, f)
 	}
 	return ix
+}
+
+// IsOutdated reports whether an index with the same fields and the rules of the given level could have other entries.
+func (ix *Index) IsOutdated(level int) bool {
+	if ix.Level >= level {
+		return false
+	}
+	current := Parse(ring.Era{}, ring.Index{Fields: ix.Fields, Level: level})
+	return slices.ContainsFunc(current.fields, func(f field) bool {
+		return f.isOptional || f.isTagged || f.kind == kindTime && ix.Level < formatlevel.TimeLayouts
+	})
 }
 
 // KeyOf returns the key in an entry.
@@ -154,8 +180,9 @@ func compareExpiries(s, t causal.Sibling) int {
 	return cmp.Compare(uint64(s.Expiry-1), uint64(t.Expiry-1))
 }
 
-// valueEntries yields the entries of one value, which has none unless it has every field. A large array has millions, so
-// they are not collected. The value is not validated, which would cost a write more than a surplus entry costs a query.
+// valueEntries yields the entries of one value, which has none if it lacks a field that is not optional. A large array has
+// millions, so they are not collected. The value is not validated, which would cost a write more than a surplus entry costs
+// a query.
 func (ix *Index) valueEntries(key string, value []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		parts := make([]string, 0, 8)
@@ -178,18 +205,25 @@ func (ix *Index) valueEntries(key string, value []byte) iter.Seq[string] {
 	}
 }
 
-// visitComponents calls visit with each of the field's values that has its type, until visit returns false.
+// visitComponents calls visit with each of the field's values that has its type, until visit returns false. If an optional
+// field has none, it visits absentComponent.
 func (f *field) visitComponents(key string, value []byte, visit func(component string) bool) {
-	visitText := func(text string) bool {
-		component, ok := f.encode(text)
-		return !ok || visit(component)
-	}
 	if f.name == ring.PartitionField {
 		partitionKey, _, _ := strings.Cut(key, "/")
-		visitText(partitionKey)
+		component, _ := f.encode(partitionKey) // the field has no type, so any text is accepted
+		visit(component)
 		return
 	}
-	visitPath(value, f.path, func(found []byte) bool { return !isScalar(found) || visitText(string(unquote(found))) })
+
+	isAbsent := true
+	visitPath(value, f.path, func(found []byte) bool {
+		component, ok := f.encodeJSON(found)
+		isAbsent = isAbsent && !ok
+		return !ok || visit(component)
+	})
+	if isAbsent && f.isOptional {
+		visit(absentComponent)
+	}
 }
 
 func (f *field) firstComponent(key string, value []byte) (first string, ok bool) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
@@ -43,6 +44,17 @@ func TestEntries_Golden(t *testing.T) {
 		for value := range strings.SplitSeq(c.values, "|") {
 			entries := indexOf(strings.Fields(c.fields)...).Entries("p/k", objectOf(`{"v":`+value+`}`))
 			got = fmt.Appendf(got, "%s\t%s\t%+q\n", c.fields, value, entries)
+		}
+	}
+
+	for _, c := range []struct{ fields, values string }{
+		{"v", `""|"a"|"10"|10|1e1|-1.5|0|1e2048|true|null`},
+		{"v/a v/b v/c/*:number", `{"b":1}|{"a":"x"}|{"a":"x","b":"","c":[]}|{"a":"x","b":null,"c":["y"]}|{"a":1,"b":[],"c":[2,"y"]}`},
+		{"@partition v/a v/b:time", `{}|{"a":1}`},
+	} {
+		index := Parse(ring.Era{}, ring.Index{Fields: strings.Fields(c.fields), Level: formatlevel.CompleteIndexes})
+		for value := range strings.SplitSeq(c.values, "|") {
+			got = fmt.Appendf(got, "level 11: %s\t%s\t%+q\n", c.fields, value, index.Entries("p/k", objectOf(`{"v":`+value+`}`)))
 		}
 	}
 

@@ -32,7 +32,7 @@ func TestTime_Layouts(t *testing.T) {
 		if got, want := entriesOf(newer, text), entriesOf(older, instant); len(got) != 1 || !slices.Equal(got, want) {
 			t.Errorf("%s has the entries %q, want %q", text, got, want)
 		}
-		if got, err := newer.Select(nil, Range{From: text}); got != must.Get(older.Select(nil, Range{From: instant}))(t) {
+		if got, err := newer.Select(nil, Range{From: text}); !slices.Equal(got.Ranges, must.Get(older.Select(nil, Range{From: instant}))(t).Ranges) {
 			t.Errorf("from %s selects %+v, %v", text, got, err)
 		}
 

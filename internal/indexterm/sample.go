@@ -18,8 +18,8 @@ type Sample struct {
 	Values    int        `json:"values"`
 	Omissions []Omission `json:"omissions,omitempty"` // the most frequent comes first
 	// Sparse describes one of the values that lack the first field. They are not among Omissions, because a sparse index
-	// leaves them out on purpose. A value that has the field in another case is an omission, and one whose array is empty is
-	// neither.
+	// leaves them out on purpose. A value that has the field in another case is an omission, and one whose field is null or
+	// whose array is empty is neither.
 	Sparse Omission `json:"sparse,omitzero"`
 	// MissingType is the type that the last field appears to need, if it has none.
 	MissingType string `json:"missing_type,omitempty"`
@@ -30,6 +30,8 @@ type Omission struct {
 	Count   int    `json:"count"`
 	Cause   string `json:"cause"`   // quotes no key or value, so it may be logged
 	Example string `json:"example"` // quotes both
+	// IsListed means that only the conditions on the field omit the values, because it is optional.
+	IsListed bool `json:"listed,omitempty"`
 }
 
 // Omitted returns the number of values in s.Omissions.
@@ -52,7 +54,9 @@ func (ix *Index) Examine(values iter.Seq2[string, []byte]) (s Sample) {
 		switch {
 		case omission.Count == 0:
 			visitPath(value, last.path, func(found []byte) bool {
-				lastFields = append(lastFields, found)
+				if !last.isTagged || found[0] == '"' { // a tagged field sorts JSON numbers correctly
+					lastFields = append(lastFields, found)
+				}
 				return len(lastFields) < maxElementsPerValue*s.Values
 			})
 		case isSparse:
@@ -75,10 +79,11 @@ func (ix *Index) Examine(values iter.Seq2[string, []byte]) (s Sample) {
 const maxElementsPerValue = 8
 
 // explainOmission says why the index leaves out a value or one of its elements. The result is zero if it does not, or if
-// the first field selects the elements of an empty array, which shows that the path is right.
+// the first field is null or selects the elements of an empty array, which shows that the path is right.
+// An optional field is reported only if it has another type or spelling.
 func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse bool) {
 	if !json.Valid(value) {
-		return Omission{1, "the value is not JSON", fmt.Sprintf("key %q", key)}, false
+		return Omission{Count: 1, Cause: "the value is not JSON", Example: fmt.Sprintf("key %q", key)}, false
 	}
 
 	fields := ix.fields
@@ -99,12 +104,15 @@ func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse
 		// Go's decoder ignores case, so a program reads such a value as if it had the field.
 		if spelling := findSpelling(value, f.path); found == nil && spelling != nil {
 			cause := fmt.Sprintf("field %q is missing, while %q is present (paths are case-sensitive)", f.name, strings.Join(spelling, "/"))
-			return Omission{1, cause, example}, false
+			return Omission{1, cause, example, f.isOptional}, false
 		}
-		if i == 0 && found == nil && f.hasEmptyArray(value) {
+		if f.isOptional && isBlank(found) {
+			continue
+		}
+		if i == 0 && (string(found) == "null" || found == nil && f.hasEmptyArray(value)) {
 			return Omission{}, false
 		}
-		return Omission{1, fmt.Sprintf("field %q %s", f.name, f.describeOmitted(found)), example}, i == 0 && isBlank(found)
+		return Omission{1, fmt.Sprintf("field %q %s", f.name, f.describeOmitted(found)), example, f.isOptional}, i == 0 && isBlank(found)
 	}
 	return Omission{}, false
 }

@@ -65,7 +65,7 @@ func TestExamine(t *testing.T) {
 // An empty array does not explain an empty index, because the path is right. A missing or mismatched one does.
 func TestExamine_EmptyArray(t *testing.T) {
 	for value, isSuspect := range map[string]bool{
-		`{"out":[]}`: false, `{"out":[ ]}`: false, `{"out":null}`: false, `{"out":{}}`: false,
+		`{"out":[]}`: false, `{"out":[ ]}`: false, `{"out":null}`: false, `{"out":{}}`: false, `{"out":[{"to":null}]}`: false,
 		`{"outgoing":[]}`: true, `{"out":[{"from":"a"}]}`: true, `{"out":5}`: true,
 	} {
 		s := indexOf("out/*/to").Examine(maps.All(map[string][]byte{"k": []byte(value)}))

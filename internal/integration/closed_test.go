@@ -51,12 +51,13 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.Verify":           func() error { return second(n.Verify(ctx, henge.VerifyOptions{})) },
 		"Node.View":             func() error { return second(n.View(ctx)) },
 
-		"Node.CheckIndexes": func() error { return second(n.CheckIndexes(ctx)) },
-		"Node.CreateIndex":  func() error { return second(n.CreateIndex(ctx, "default", "ix", "a")) },
-		"Node.DropIndex":    func() error { return n.DropIndex(ctx, "default", "ix") },
-		"Node.EnsureIndex":  func() error { return n.EnsureIndex(ctx, "default", "ix", "a") },
-		"Node.Index":        func() error { return second(n.Index(ctx, "default", "ix")) },
-		"Node.Indexes":      func() error { return second(n.Indexes(ctx, "default")) },
+		"Node.CheckIndexes":       func() error { return second(n.CheckIndexes(ctx)) },
+		"Node.CreateIndex":        func() error { return second(n.CreateIndex(ctx, "default", "ix", "a")) },
+		"Node.DropIndex":          func() error { return n.DropIndex(ctx, "default", "ix") },
+		"Node.CreateIndexAtLevel": func() error { return second(n.CreateIndexAtLevel(ctx, "default", "ix", 9, "a")) },
+		"Node.EnsureIndex":        func() error { return n.EnsureIndex(ctx, "default", "ix", "a") },
+		"Node.Index":              func() error { return second(n.Index(ctx, "default", "ix")) },
+		"Node.Indexes":            func() error { return second(n.Indexes(ctx, "default")) },
 
 		"Bucket.Changes": func() error {
 			for _, err := range b.Changes(ctx, henge.ChangeOptions{}) {

@@ -76,7 +76,7 @@ test('eq is a synonym', async () => {
 test('typed bound of an untyped field', async () => {
   const orders = await create('untyped')
   for (const field of ['total', 'at']) await orders.ensureIndex(field, [field])
-  await orders.put('o1', { total: 250, at: '2026-03-01T23:00:00-05:00' })
+  await orders.put('o1', { total: '250', at: '2026-03-01T23:00:00-05:00' })
 
   for (const query of [{ index: 'total', before: 50 }, { index: 'total', from: 1000n }, { index: 'at', before: new Date('2026-03-02') }]) {
     await assert.rejects(collect(orders.keys(query)), /total:number|at:time/)

@@ -94,7 +94,7 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
         orders = await self.create("untyped")
         for field in ("total", "at", "paid"):
             await complete(orders.ensure_index(field, field))
-        await complete(orders.put("o1", {"total": 250, "at": "2026-03-01T23:00:00-05:00", "paid": False}))
+        await complete(orders.put("o1", {"total": "250", "at": "2026-03-01T23:00:00-05:00", "paid": False}))
 
         outside: Any = [
             {"index": "total", "before": 50},

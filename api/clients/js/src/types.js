@@ -136,6 +136,7 @@
  * @property {number} progress Of its build, from 0 to 1.
  * @property {string} [warning] What a sample shows to be omitted or sorted wrongly, and why.
  * @property {string} [example] Describes an omitted key with its field.
+ * @property {boolean} [outdated] It keeps the rules of an earlier release, until it is rebuilt.
  */
 
 /**

@@ -191,6 +191,7 @@ class Index:
     progress: float  # of its build, from 0 to 1
     warning: str | None  # what a sample shows to be omitted or sorted wrongly, and why
     example: str | None = None  # describes an omitted key with its field
+    outdated: bool = False  # it keeps the rules of an earlier release, until it is rebuilt
 
 
 @dataclass(frozen=True)

@@ -42,7 +42,7 @@ type Cluster interface {
 	CreateBucket(ctx context.Context, name string, change wire.BucketChange) (wire.Bucket, error)
 	SetBucket(ctx context.Context, name string, change wire.BucketChange) (wire.Bucket, error)
 	Indexes(ctx context.Context, bucket string) ([]request.Index, error)
-	CreateIndex(ctx context.Context, bucket, name string, fields ...string) (request.Index, error)
+	CreateIndexAtLevel(ctx context.Context, bucket, name string, level int, fields ...string) (request.Index, error)
 	ExportTokens(ctx context.Context) ([]wire.TokenRecord, error)
 	ImportToken(ctx context.Context, record wire.TokenRecord) (wire.ImportedToken, error)
 	RecordBackup(ctx context.Context, began time.Time) error

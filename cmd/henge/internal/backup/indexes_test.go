@@ -3,6 +3,9 @@ package backup
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -13,7 +16,7 @@ import (
 
 func wantIndexes(t *testing.T, c Cluster, bucket, want string) {
 	t.Helper()
-	if got := fmt.Sprint(must.Get(indexDefinitions(t.Context(), c, bucket))(t)); got != want {
+	if got := fmt.Sprint(must.Get(indexDefinitions(t.Context(), c, bucket))(t).fields); got != want {
 		t.Errorf("bucket %s has the indexes %s, want %s", bucket, got, want)
 	}
 }
@@ -74,7 +77,7 @@ type indexlessCluster struct {
 	err error
 }
 
-func (c indexlessCluster) CreateIndex(context.Context, string, string, ...string) (request.Index, error) {
+func (c indexlessCluster) CreateIndexAtLevel(context.Context, string, string, int, ...string) (request.Index, error) {
 	return request.Index{}, c.err
 }
 
@@ -112,5 +115,60 @@ func TestRestore_IndexWarning(t *testing.T) {
 		c.create(t, "copy", wire.BucketChange{})
 		must.Do(t, c.EnsureIndex(t.Context(), "copy", "at", "at:time"))
 		wantContains(t, restoreNotices(t, c, dir, "rentals", "copy"), "warning: index at in copy", "omits 1 of 2")
+	})
+}
+
+// levellessCluster rejects the level of an index, as a node of release 0.13.0 does.
+type levellessCluster struct{ *testCluster }
+
+func (c levellessCluster) CreateIndexAtLevel(ctx context.Context, bucket, name string, level int, fields ...string) (request.Index, error) {
+	if level != 0 {
+		return request.Index{}, request.ErrBadValue
+	}
+	return c.testCluster.CreateIndexAtLevel(ctx, bucket, name, defaultIndexLevel, fields...)
+}
+
+// A restored index selects the same keys as its original, whatever its rules. A rebuild alone is a change to back up.
+func TestRestore_IndexKeepsRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, dir := startCluster(t, 0), t.TempDir()
+		wantClosed := func(bucket, want string) {
+			t.Helper()
+			var keys []string
+			for entry, err := range c.Bucket(bucket).Scan(ctx, request.ScanOptions{Query: &request.Query{Index: "ix", Equal: []any{"closed"}}}) {
+				must.Do(t, err)
+				keys = append(keys, entry.Key)
+			}
+			if got := strings.Join(keys, " "); got != want {
+				t.Errorf("the index of %s lists %q, want %q", bucket, got, want)
+			}
+		}
+
+		c.create(t, "orders", wire.BucketChange{Changes: new(true)})
+		c.put(t, "orders", "archived", `{"status":"closed","archived":"2026-03-01"}`)
+		c.put(t, "orders", "recent", `{"status":"closed"}`)
+		must.Get(c.CreateIndexAtLevel(ctx, "orders", "ix", defaultIndexLevel, "status", "archived:time"))(t)
+		mustBackup(t, c, dir)
+		if manifest := must.Get(os.ReadFile(filepath.Join(dir, "backup.json")))(t); strings.Contains(string(manifest), "index_levels") {
+			t.Error("the manifest describes the index differently than release 0.13.0 does")
+		}
+		restoreNotices(t, c, dir, "orders", "old")
+		wantClosed("old", "archived")
+		must.Do(t, Restore(ctx, levellessCluster{c}, localStore(dir), RestoreOptions{Buckets: []string{"orders"}, As: "mixed"}))
+		wantClosed("mixed", "archived")
+
+		must.Do(t, c.DropIndex(ctx, "orders", "ix"))
+		must.Do(t, c.EnsureIndex(ctx, "orders", "ix", "status", "archived:time"))
+		mustBackup(t, c, dir)
+		restoreNotices(t, c, dir, "orders", "rebuilt")
+		wantClosed("rebuilt", "recent archived")
+		wantContains(t, restoreNotices(t, c, dir, "orders", "old"), "rules differ", "--level 11")
+
+		var notices string
+		o := RestoreOptions{Buckets: []string{"orders"}, As: "older", Notify: func(text string) { notices += text }}
+		must.Do(t, Restore(ctx, levellessCluster{c}, localStore(dir), o))
+		wantContains(t, notices, "cannot restore the index")
+		wantIndexes(t, c, "older", "map[]")
 	})
 }

@@ -88,6 +88,8 @@ type File struct {
 	// Indexes has the fields of the bucket's secondary indexes, by name. From WriterLevel 8 it is written even if it is
 	// empty; see wasRewritten.
 	Indexes map[string][]string `json:"indexes,omitzero"`
+	// IndexLevels has the request.Index.Level of those indexes whose level is not defaultIndexLevel.
+	IndexLevels map[string]int `json:"index_levels,omitempty"`
 	// Dropped is the start time of the first later backup that found the bucket dropped, or zero.
 	Dropped time.Time `json:"dropped,omitzero"`
 }

@@ -96,9 +96,9 @@ type bucketRestore struct {
 	RestoreResult
 	file     int // index in History.Files of the last file of chain
 	chain    []File
-	catchUp  *catchUp            // nil if the whole chain is restored
-	settings wire.Bucket         // settings to give the target bucket
-	indexes  map[string][]string // see File.Indexes
+	catchUp  *catchUp    // nil if the whole chain is restored
+	settings wire.Bucket // settings to give the target bucket
+	indexes  indexSet
 
 	target   wire.Bucket    // zero until the bucket exists
 	record   *restoreRecord // of target before the restore; may be nil
@@ -247,7 +247,7 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 		return nil, fmt.Errorf("no backup had ended by then; the oldest is %s", FormatTime(h.Files[0].Began))
 	}
 
-	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings, indexes: h.Files[i].Indexes}
+	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings, indexes: indexSet{h.Files[i].Indexes, h.Files[i].IndexLevels}}
 	p.Bucket = name
 	p.As = cmp.Or(r.As, name)
 	p.Of = r.dir.currentAsOf(name, i, r.at)

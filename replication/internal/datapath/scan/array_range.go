@@ -24,7 +24,7 @@ const (
 //
 // The methods do nothing if the receiver is nil, as it is for all other scans.
 type arrayRange struct {
-	entries       indexterm.Range
+	entries       indexterm.Selection
 	excluded      [][]byte
 	excludedBytes int
 
@@ -33,7 +33,7 @@ type arrayRange struct {
 }
 
 // newArrayRange returns nil unless one of the fields that the query has left open has a wildcard.
-func newArrayRange(openFields []string, entries indexterm.Range) *arrayRange {
+func newArrayRange(openFields []string, entries indexterm.Selection) *arrayRange {
 	if !slices.ContainsFunc(openFields, func(field string) bool { return strings.Contains(field, "*") }) {
 		return nil
 	}

@@ -46,6 +46,9 @@
 // A query is a scan in key order over the entries of a secondary index (query.go). A term is the encoded fields of one
 // value, and an entry is a term followed by the key (see package indexterm).
 //
+// A query can select several ranges of entries, because a condition applies both to the numbers and to the strings of a
+// field without a type. Each replica derives those ranges from the conditions, and lists them in order as one page.
+//
 // Entries only nominate keys, and the key's value decides whether it is listed. A surplus entry therefore costs only
 // time, until a query removes it, whereas a missing one causes a wrong result. Package storage keeps rules 1 to 4, so
 // that no entry is missing. This package keeps rules 5 to 7, so that each matching key is listed exactly once.
@@ -92,6 +95,7 @@
 // # Tests
 //
 // scan_test.go, key_order_test.go, key_order_cluster_test.go and range_test.go test scans, and linearizable_test.go and
-// votes_test.go those of linearizable buckets. query_test.go, query_faults_test.go and array_range_test.go test
-// queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and index_model_test.go.
+// votes_test.go those of linearizable buckets. query_test.go, query_filter_test.go, query_faults_test.go and
+// array_range_test.go test queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and
+// index_model_test.go.
 package scan
