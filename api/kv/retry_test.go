@@ -129,8 +129,10 @@ func TestJSON_NoReplica(t *testing.T) {
 	if _, err := counts.Read(t.Context(), "k"); henge.IsAbsent(err) || client.IsAbsent(err) {
 		t.Errorf("%v counts as absent", err)
 	}
-	_, err := counts.Update(t.Context(), "k", func(int) (int, error) { return 0, henge.ErrDelete })
-	wantError(t, err, henge.ErrNoReplica)
+	for _, result := range []error{henge.ErrDelete, henge.ErrUnchanged} {
+		_, err := counts.Update(t.Context(), "k", func(int) (int, error) { return 0, result })
+		wantError(t, err, henge.ErrNoReplica)
+	}
 }
 
 // A write through a client that the program has closed fails at once.

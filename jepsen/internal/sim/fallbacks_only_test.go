@@ -131,10 +131,12 @@ func TestFallbacksOnly_KeyIsNotAbsent(t *testing.T) {
 					expect(name+": batch", result.Err)
 				}
 
-				_, err := kv.JSON[int]{Bucket: b, Merge: sumOf}.UpdateWith(ctx, key, kv.UpdateOptions{}, func(int, bool) (int, error) {
-					return 0, henge.ErrNotFound
-				})
-				expect(name+": update that does not create", err)
+				for _, result := range []error{henge.ErrNotFound, henge.ErrUnchanged, henge.ErrDelete} {
+					_, err := kv.JSON[int]{Bucket: b, Merge: sumOf}.UpdateWith(ctx, key, kv.UpdateOptions{}, func(int, bool) (int, error) {
+						return 0, result
+					})
+					expect(fmt.Sprintf("%s: update whose function returns %q", name, result), err)
+				}
 			}
 			embeddedNear.Close()
 			remoteNear.Close()
