@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -84,6 +85,33 @@ func TestFormatLevel_RisesAfterRollbackPeriod(t *testing.T) {
 				t.Errorf("level %d, want %d", got, want)
 			}
 			time.Sleep(30 * time.Second)
+		}
+	})
+}
+
+// The status names every fix that waits for the format level, until that has risen.
+func TestFormatLevel_StatusNamesWaitingFixes(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		fixes := formatlevel.WaitingFixes(ring.MinLevel)
+		if len(fixes) == 0 {
+			t.Fatalf("no fix waits for level %d", ring.Level)
+		}
+
+		c.beginUpgrade(0)
+		n := c.nodes[0]
+		for _, lastLevel := range []int{ring.MinLevel, ring.Level} {
+			c.reportLevels(ring.Level, ring.Level, lastLevel)
+			notice := n.Status(t.Context()).HeldBack
+			for _, fix := range fixes {
+				if !strings.Contains(notice, fix) {
+					t.Errorf("with a node at level %d, the status lacks %q: %s", lastLevel, fix, notice)
+				}
+			}
+		}
+
+		must.Do(t, n.FinalizeUpgrade(t.Context()))
+		if notice := n.Status(t.Context()).HeldBack; notice != "" {
+			t.Errorf("after the rise, the status says: %s", notice)
 		}
 	})
 }
