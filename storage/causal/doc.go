@@ -106,7 +106,8 @@
 //
 // A write that sets its own expiry is a new origin, and overrides the renewals of the old one. If it lies between a renewal and
 // an update that has missed both, the update gets either expiry. And a renewal does not apply to an update that has expired
-// and been reclaimed ([Object.Reclaimed]) on every replica that had it, because its value is gone.
+// and been reclaimed ([Object.Reclaimed]), because its value is gone. Package replication/internal/gc therefore waits for all
+// replicas before it reclaims one.
 //
 // inherited_expiry_test.go tests these rules, and TestSearch_ValueLifetimes of replication/internal/datapath/write checks the
 // invariant.

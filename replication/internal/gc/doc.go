@@ -92,6 +92,11 @@
 // renewal that the majority has missed wins against it. Only a majority of wrong clocks can destroy
 // a live value.
 //
+// The exception is a value that has inherited its expiry (causal.InheritedExpiry). A renewal of the version that it has
+// replaced applies to it too, but does not carry its bytes, so all replicas must agree. One that has stored such a renewal
+// does not, because it either lacks the value or has renewed it. A node that is short of disk space accepts a majority all
+// the same, or one failed replica would fill the disks of a cache.
+//
 // The store counts the bytes by which each partition has shrunk, and the Reclaimer compacts the
 // ranges in which they are a large enough fraction.
 //

@@ -136,6 +136,8 @@ func lifetimeScopes() (subjects lifetimeSubjects) {
 			prefix: writes{put.short()}, kinds: writes{edit, renew.short(), renew.long(), renew}, budget: budget{writes: 3}},
 		{name: "lww-updates-expiry", bucket: lww, isSloppy: true, reaches: gcPurge,
 			prefix: writes{put.short()}, kinds: writes{edit, renew.short(), renew.long()}, budget: budget{writes: 3, ticks: 1, rounds: 1}},
+		{name: "lww-updates-reclaim", isQuick: true, bucket: lww, isSloppy: true, reaches: gcReclaim,
+			prefix: writes{put.short()}, kinds: writes{edit, renew.long()}, budget: budget{writes: 2, ticks: 1, reclaims: 2}},
 		{name: "lww-updates-puts", bucket: lww, reaches: gcPurge,
 			prefix: writes{put.short()}, kinds: writes{edit, put.short(), del, renew.long()}, budget: budget{writes: 3, ticks: 1, rounds: 1, failovers: 1}},
 		{name: "lww-failover", isQuick: true, growsWhenFull: true, bucket: lww, reaches: gcPurge,

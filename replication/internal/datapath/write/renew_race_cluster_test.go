@@ -167,6 +167,34 @@ func TestUpdate_RenewalAcrossPartition(t *testing.T) {
 	}
 }
 
+// A network partition outlasts the old expiry, so the updated value expires on its side. The renewal revives it afterwards,
+// because its bytes have not been freed.
+func TestUpdate_RenewalAfterLongPartition(t *testing.T) {
+	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
+		key, nodes := c.CreateBucketAndKey(t, ring.PolicyLWW)
+		p, fallbacks := nodes[:3], nodes[3:]
+		minority, majority := []*nodetest.Node{p[0], fallbacks[0]}, []*nodetest.Node{p[1], p[2], fallbacks[1]}
+		value := strings.Repeat("v", storage.MinReclaimBytes)
+		putEverywhere(t, p[0], key, value, time.Minute)
+
+		c.SplitNetwork(minority, majority)
+		p[0].MustRenew(t, key, time.Hour)
+		renewedAt := time.Now()
+		appendAround(t, p[1], key, func() {})
+		time.Sleep(2 * time.Minute)
+
+		for _, n := range minority {
+			c.HealAround(n, majority...)
+		}
+		time.Sleep(10*time.Minute - time.Since(renewedAt))
+		for _, n := range p {
+			if got, left := n.ValueAndTTL(t, key.Bucket, key.Key); got != value+"+" || left != 50*time.Minute {
+				t.Errorf("%s returns %d bytes with the TTL %v, want the updated value with 50 minutes", n.Host, len(got), left)
+			}
+		}
+	})
+}
+
 // The value's old expiry passes between the read and the write. The update starts from nothing, unless a renewal
 // has kept the value alive; and it does not revive a value that a renewal has let expire.
 func TestUpdate_ValueExpiresMeanwhile(t *testing.T) {
