@@ -194,8 +194,12 @@ func (cl *call) run() (*reply, error) {
 // loadTopology switches the call to the latest topology.
 func (cl *call) loadTopology() {
 	cl.topo = cl.c.topo.Load()
-	if cl.op.seedsOnly {
-		cl.topo = &topology{nodes: cl.c.seeds}
+	if cl.op.seedsFirst {
+		nodes := cl.c.seeds
+		if !cl.op.seedsOnly {
+			nodes = slices.Concat(nodes, slices.DeleteFunc(slices.Clone(cl.topo.nodes), func(n *node) bool { return n.isSeed }))
+		}
+		cl.topo = &topology{nodes: nodes}
 		cl.offset = 0
 	}
 	cl.replicas = cl.topo.replicasOf(cl.op.bucket, cmp.Or(cl.op.key, cl.op.routingKey))
