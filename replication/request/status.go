@@ -201,6 +201,9 @@ type HintStatus struct {
 	Count   int64         `json:"count"`             // the number of keys with a hint
 	Oldest  time.Duration `json:"oldest_ns"`         // the age of the oldest hint
 	Targets []HintTarget  `json:"targets,omitempty"` // the number of hints for each destination node
+	// MajorityLag is the age from which every hinted write is also on a majority of its primaries, where a scan finds it.
+	// Release 0.13.0 leaves it nil.
+	MajorityLag *time.Duration `json:"majority_lag_ns,omitempty"`
 }
 
 // DirtyStatus counts the Merkle tree segments in which a node knows that another replica missed a write. Anti-entropy

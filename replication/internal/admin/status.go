@@ -184,7 +184,7 @@ func (op *Operator) timeSince(t time.Time) time.Duration {
 // hintStatus counts this node's hints by target, and estimates their delivery time.
 func (op *Operator) hintStatus() request.HintStatus {
 	stats := op.opts.Store.Hints.Stats()
-	status := request.HintStatus{Count: stats.Count}
+	status := request.HintStatus{Count: stats.Count, MajorityLag: new(op.opts.Handoff.MajorityLag())}
 	if oldest, ok := op.opts.Handoff.Oldest(); ok {
 		status.Oldest = max(0, op.opts.Store.Clock.Time().Sub(oldest.Time()))
 	}

@@ -60,8 +60,8 @@ func TestHandoff_RetriesUntilTargetAcks(t *testing.T) {
 		env.storeHint(k, "v", 1, 2, p[0])
 		time.Sleep(time.Hour)
 		h := env.readHint(k)
-		if h == nil || len(h.Noted) > 0 {
-			t.Fatalf("hint = %+v after failed deliveries, want it kept without acks", h)
+		if h == nil || !slices.Equal(h.Noted, slices.Sorted(slices.Values(p[1:]))) {
+			t.Fatalf("hint = %+v after failed deliveries, want it kept with the acks of the other primaries", h)
 		}
 		tries := len(env.sentTo(p[0]))
 		if want := int(time.Hour / maxPassInterval); tries < want/2 || tries > want+10 {

@@ -66,16 +66,19 @@ const maxInFlightBytes = 32 << 20
 type Handoff struct {
 	*background.Worker
 	background.Counters[Stats]
-	opts        Options
-	interval    time.Duration                // delay before the next delivery pass over all hints
-	oldest      atomic.Uint64                // timestamp of the oldest hint seen by the last delivery pass, or 0
-	currentPass atomic.Pointer[deliveryPass] // the scan over all hints that is in progress, or nil
+	opts           Options
+	interval       time.Duration                // delay before the next delivery pass over all hints
+	oldest         atomic.Uint64                // timestamp of the oldest hint seen by the last delivery pass, or 0
+	currentPass    atomic.Pointer[deliveryPass] // the scan over all hints that is in progress, or nil
+	lastReplicated atomic.Pointer[deliveryPass] // the last pass that left no hint unreplicated, or nil
 }
 
-// deliveryPass records the start of a scan over all hints, for estimating the delivery rate.
+// deliveryPass is one scan over all hints.
 type deliveryPass struct {
 	start           time.Time
-	deliveredBefore int64 // the value of Stats.Delivered when the delivery pass began
+	deliveredBefore int64       // the value of Stats.Delivered when the delivery pass began
+	writesBefore    uint64      // the result of countHintWrites then
+	hasUnreplicated atomic.Bool // see Handoff.isReplicated
 }
 
 // Stats holds the hinted handoff counters since startup.
@@ -125,10 +128,15 @@ func (h *Handoff) runPass(events background.Event) (time.Duration, error) {
 	if h.opts.Store.Hints.Count() == 0 || h.opts.Cluster.ClusterState() == nil {
 		return h.interval, nil
 	}
-	p := &deliveryPass{h.opts.Clock.Now(), h.Stats().Delivered}
+
+	p := &deliveryPass{start: h.opts.Clock.Now(), deliveredBefore: h.Stats().Delivered, writesBefore: h.countHintWrites()}
 	h.currentPass.Store(p)
-	attempted, err := h.deliverAll()
+	attempted, err := h.deliverAll(p)
 	h.currentPass.Store(nil)
+	if err == nil && !p.hasUnreplicated.Load() && !h.IsClosed() {
+		h.lastReplicated.Store(p)
+	}
+
 	h.interval = min(2*h.interval, maxPassInterval)
 	if h.Stats().Delivered > p.deliveredBefore {
 		h.interval = minPassInterval
@@ -141,8 +149,8 @@ func (h *Handoff) runPass(events background.Event) (time.Duration, error) {
 
 // deliverAll tries once to deliver every hint that has a live recipient. It reports whether it found any hint to work
 // on.
-func (h *Handoff) deliverAll() (attempted bool, err error) {
-	sender := &batchSender{h: h, memory: semaphore.NewWeighted(maxInFlightBytes)}
+func (h *Handoff) deliverAll(p *deliveryPass) (attempted bool, err error) {
+	sender := &batchSender{h: h, pass: p, memory: semaphore.NewWeighted(maxInFlightBytes)}
 	defer sender.wg.Wait()
 	defer sender.flush()
 
@@ -163,12 +171,15 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 		if record.Hint.Object != nil && slices.Contains(primaries, h.opts.Store.NodeID()) {
 			// This node became a replica of the key: merge the hint into its copy, which the next pass delivers.
 			h.absorbHint(record.Key)
+			p.hasUnreplicated.Store(true)
 			attempted = true
 			continue
 		}
 
 		recipients := h.pickRecipients(record.Hint, primaries)
 		if len(recipients) == 0 {
+			h.noteReplication(p, record, nil)
+
 			// After a rebalance, all of the key's current replicas may already have acknowledged the hint.
 			if h.canDelete(record.Hint, primaries) {
 				if err := h.recordAcks(record, nil); err != nil {
@@ -184,6 +195,7 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 			object, err = h.opts.Store.Read(h.Context(), record.Key)
 			if err != nil {
 				h.reportFailure("read object of reference hint", err)
+				h.noteReplication(p, record, nil)
 				continue
 			}
 		}

@@ -148,7 +148,7 @@ func TestHandoff_UnresponsiveTargetDoesNotBlockOthers(t *testing.T) {
 		env.storeHint(k, "v", 1, 2, p[0], p[1])
 		env.handoff.Kick()
 		time.Sleep(2 * baseDeliveryTimeout)
-		if h := env.readHint(k); len(env.sentTo(p[1])) != 1 || len(h.Noted) != 1 || h.Noted[0] != p[1] {
+		if h := env.readHint(k); len(env.sentTo(p[1])) != 1 || slices.Contains(h.Noted, p[0]) || !slices.Contains(h.Noted, p[1]) {
 			t.Errorf("second target received %q, hint = %+v; want one delivery and its ack", env.sentTo(p[1]), h)
 		}
 	})
