@@ -57,6 +57,10 @@ type ReadOptions = request.ReadOptions
 //	    // OneWinner is for a conditional write whose caller cannot merge siblings. In a siblings bucket, the write then has one
 //	    // winner although it has a Context, and needs a majority of the primaries. It has no effect in other buckets.
 //	    OneWinner bool
+//	    // Backdate is for a put with IfNoneMatch "*" that restores an old value. In an lww bucket that is not linearizable, the
+//	    // value is dated at this time, so that a later write wins even if the condition has missed it. It still follows the
+//	    // delete or the expired value that it replaces. Backdate has no effect on other writes, or below format level 11.
+//	    Backdate time.Time
 //
 //	    ContentType string            // the value's media type; the default is application/octet-stream
 //	    Meta        map[string]string // user metadata, stored with the value; see CheckWrite for its limits

@@ -38,6 +38,11 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 		return opts, conds, err
 	}
 
+	opts.Backdate, err = parseBackdate(&c.r.Header)
+	if err != nil {
+		return opts, conds, err
+	}
+
 	opts.RetryAge, err = parseRetryAge(&c.r.Header)
 	if err != nil {
 		return opts, conds, err
@@ -205,6 +210,19 @@ func parseOneWinner(h *inbound.Header) (bool, error) {
 		return false, problem.Field(wire.OneWinner, fmt.Errorf("%w: want true or false", request.ErrBadValue))
 	}
 	return text == "true", nil
+}
+
+// parseBackdate parses Backdate. It returns zero if the header is absent.
+func parseBackdate(h *inbound.Header) (time.Time, error) {
+	var text string
+	if err := readSingleHeader(h, wire.Backdate, &text); err != nil || text == "" {
+		return time.Time{}, err
+	}
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return at, problem.Field(wire.Backdate, fmt.Errorf("%w: want a time in RFC 3339, such as 2026-01-02T15:04:05Z", request.ErrBadValue))
+	}
+	return at, nil
 }
 
 // parseRetryAge returns the value of the Retry-Age header, which is positive, or 0 if there is none.

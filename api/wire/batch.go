@@ -37,6 +37,7 @@ type BatchItem struct {
 	IfNoneMatch string            `json:"if_none_match,omitempty"`
 	IfExpires   string            `json:"if_expires_at,omitempty"`
 	OneWinner   bool              `json:"one_winner,omitempty"`
+	Backdate    time.Time         `json:"backdate,omitzero"`
 	Operation   string            `json:"operation,omitempty"` // idempotency key
 }
 
@@ -71,7 +72,7 @@ func ItemOf(i *request.Item) (BatchItem, error) {
 	item := BatchItem{
 		KeyBase64: key.Base64, ContentType: opts.ContentType, Meta: opts.Meta, Expires: opts.ExpiresAt,
 		Context: string(opts.Context), IfMatch: opts.IfMatch, IfNoneMatch: opts.IfNoneMatch, Operation: opts.OpID,
-		IfExpires: request.FormatIfExpires(opts.IfExpires), OneWinner: opts.OneWinner,
+		IfExpires: request.FormatIfExpires(opts.IfExpires), OneWinner: opts.OneWinner, Backdate: opts.Backdate,
 	}
 	if opts.TTL != 0 {
 		item.TTL = request.FormatTTL(opts.TTL)
@@ -101,7 +102,7 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 	opts := &i.Write
 	*opts = request.WriteOptions{
 		ContentType: b.ContentType, Meta: b.Meta, ExpiresAt: b.Expires, Context: request.Context(b.Context),
-		IfMatch: b.IfMatch, IfNoneMatch: b.IfNoneMatch, OpID: b.Operation, OneWinner: b.OneWinner,
+		IfMatch: b.IfMatch, IfNoneMatch: b.IfNoneMatch, OpID: b.Operation, OneWinner: b.OneWinner, Backdate: b.Backdate,
 	}
 	if b.IfExpires != "" {
 		if opts.IfExpires, err = request.ParseIfExpires(b.IfExpires); err != nil {

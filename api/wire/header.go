@@ -31,6 +31,8 @@ const (
 	IfExpiresAt = "If-Expires-At"
 	// OneWinner, with the value "true", is request.WriteOptions.OneWinner. Older nodes ignore it too.
 	OneWinner = "One-Winner"
+	// Backdate is request.WriteOptions.Backdate, in RFC 3339.
+	Backdate = "Backdate"
 	// RetryAge is the time since the first attempt of a write was sent, in milliseconds (request.WriteOptions.RetryAge).
 	RetryAge = "Retry-Age"
 	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. A node responds

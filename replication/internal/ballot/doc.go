@@ -183,7 +183,8 @@
 // any primary has voted against it, so each side of a network partition can have a winner.
 //
 // Outside linearizable buckets, a write that has failed with write_conflict is stored, and a read can return it until
-// the winner arrives. An unconditional write takes no ballot, and can replace any winner.
+// the winner arrives. An unconditional write takes no ballot, and can replace any winner. A backdated create gives up
+// claim 2 for its own value; see backdate.go in package write.
 //
 // Paxos assumes that a disk keeps what it has synced. A replica whose disk was rolled back can break a promise until
 // the rollback is detected (see package repair).

@@ -137,6 +137,7 @@
 //	preceding_read.go    that read
 //	prepare_round.go     the first phase of a write with a ballot
 //	mutation.go          the next object (no I/O); proposal.go has that of a linearizable key
+//	backdate.go          the timestamp of a restored value (no I/O)
 //	local.go             the local commit
 //	clock.go             the waits for the durable bounds of timestamps and ballots
 //	targets.go           the replicas and fallbacks that a write is sent to
