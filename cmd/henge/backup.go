@@ -34,9 +34,9 @@ func (a *app) backupCommand() *cobra.Command {
 		Use:   "backup DIR",
 		Short: "Write a full or incremental backup to a directory or to S3",
 		Long: `Backs up keys, bucket settings and, with the admin right, token hashes. Exit code 0 means that
-the backup restores every write that a majority of its replicas acknowledged before the backup
-began. Buckets with a change log ("henge bucket set BUCKET --changes") are backed up
-incrementally after the first time.
+the backup restores every write that was acknowledged with its bucket's w before the command
+began. If it may not, the restore point is saved and the exit code is 8. Buckets with a change
+log ("henge bucket set BUCKET --changes") are backed up incrementally after the first time.
 
 DIR may be s3://BUCKET/PREFIX. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
 AWS_SESSION_TOKEN, or else from AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE (~/.aws/credentials)
@@ -65,7 +65,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	flags.BoolVar(&f.options.ExtendChain, "extend-chain", false, "stay incremental even if the incremental backups have outgrown the full one, or that is older than --keep")
 	flags.BoolVar(&f.options.Full, "full", false, "start a new chain with a full backup, even if nothing has changed")
 	flags.BoolVar(&f.options.Force, "force", false, "allow a directory that holds backups of another cluster")
-	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes (default: at least a majority)")
+	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes and exits with 8 (default: at least a majority)")
 	cmd.AddCommand(a.backupListCommand(), a.backupVerifyCommand())
 	return cmd
 }
@@ -101,7 +101,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	for {
 		start := time.Now()
 		err := a.backupOnce(ctx, f, cluster, store)
-		hasSucceeded = hasSucceeded || err == nil
+		hasSucceeded = hasSucceeded || err == nil || errors.Is(err, backup.ErrDoubtful)
 
 		// Credentials that have worked may have expired, and their file may be about to be renewed.
 		isFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.isTokenRenewable()
@@ -292,6 +292,9 @@ func lastCompleteBackup(dir *backup.Directory, buckets []string) (time.Time, str
 	if len(buckets) > 0 {
 		stalest := slices.MinFunc(buckets, func(a, b string) int { return dir.LastBackupOf(a).Compare(dir.LastBackupOf(b)) })
 		at := dir.LastBackupOf(stalest)
+		if at.IsZero() {
+			return at, fmt.Sprintf("every backup of %s may lack acknowledged writes", stalest)
+		}
 		return at, fmt.Sprintf("the last backup of %s is %s", stalest, backup.FormatTime(at))
 	}
 	if dir.Complete.IsZero() {

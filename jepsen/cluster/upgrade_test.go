@@ -126,6 +126,50 @@ func TestUpgrade_CommandsOfBothReleases(t *testing.T) {
 	c.runCommands("old-after-rise", c.previous, n3)
 }
 
+// A backup chain of the previous release continues with the commands of both, in a mixed cluster and after a rollback. Once
+// the level has risen, the previous command rejects the directory instead of rewriting its manifest.
+func TestUpgrade_BackupChain(t *testing.T) {
+	t.Parallel()
+	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	dir := filepath.Join(t.TempDir(), "backup")
+	c.run(c.previous, "bucket", "create", "orders", "--policy", "lww", "--changes")
+	c.run(c.previous, "backup", dir, "--bucket", "orders")
+
+	var keys []string
+	extendChain := func(stage string, binaries ...string) {
+		for i, binary := range binaries {
+			key := fmt.Sprint(stage, i)
+			keys = append(keys, key)
+			c.run(binary, "put", key, "v", "-b", "orders", "--w", "all")
+			if out := c.run(binary, "backup", dir, "--bucket", "orders", "--extend-chain"); !strings.Contains(out, "incremental backup") {
+				t.Errorf("%s: the chain has not continued:\n%s", key, out)
+			}
+
+			c.run(binary, "restore", dir, "--bucket", "orders", "--as", key)
+			restored := strings.Fields(c.run(binary, "keys", "-b", key))
+			if slices.ContainsFunc(keys, func(k string) bool { return !slices.Contains(restored, k) }) {
+				t.Errorf("%s: restored %q, want %q", key, restored, keys)
+			}
+		}
+	}
+
+	c.roll(c.current, c.Nodes()[0])
+	extendChain("mixed", c.current, c.previous)
+	c.roll(c.current, c.Nodes()[1:]...)
+	extendChain("upgraded", c.current)
+	c.roll(c.previous, c.Nodes()...)
+	extendChain("rolledback", c.previous, c.current)
+
+	c.roll(c.current, c.Nodes()...)
+	c.awaitRollbackPeriod()
+	c.run(c.current, "upgrade", "finalize")
+	c.awaitLevel(ring.Level, c.Nodes()...)
+	extendChain("final", c.current)
+	if out, err := c.try(c.previous, "backup", dir); err == nil || !strings.Contains(out, "upgrade henge") {
+		t.Errorf("the previous command has not rejected the directory: %v\n%s", err, out)
+	}
+}
+
 // runCommands runs commands of the previous release's manual with a binary through n. It creates buckets and a token whose
 // names begin with name.
 func (c *upgradeCluster) runCommands(name, binary string, n *cluster.Node) {

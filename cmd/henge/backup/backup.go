@@ -17,20 +17,24 @@ import (
 var (
 	// ErrDamaged reports a missing or corrupt file.
 	ErrDamaged = backup.ErrDamaged
+	// ErrDoubtful reports that [Create] has saved a restore point of all selected buckets, but that those in Point.Doubtful
+	// may lack acknowledged writes.
+	ErrDoubtful = backup.ErrDoubtful
 	// ErrLocked reports that another backup is writing to the directory.
 	ErrLocked = backup.ErrLocked
 )
 
-// Point is a restore point. Buckets that had not changed are in none of its lists.
+// Point is a restore point. Buckets that had not changed are in neither Full nor Incremental.
 type Point struct {
 	Time        time.Time // when the backup began, in cluster time; selects the point in RestoreOptions
 	Full        []string  // buckets that got a full backup
 	Incremental []string  // buckets that got an incremental backup
 	Missing     []string  // buckets whose backup failed or never ran
+	Doubtful    []string  // buckets that were backed up, changed or not, but may lack acknowledged writes
 }
 
 func pointOf(from backup.RestorePoint, files []backup.File) Point {
-	p := Point{Time: from.Began, Missing: from.Missing}
+	p := Point{Time: from.Began, Missing: from.Missing, Doubtful: from.Doubtful}
 	for _, f := range files {
 		if f.Full {
 			p.Full = append(p.Full, f.Settings.Name)
@@ -54,8 +58,8 @@ type Options struct {
 }
 
 // Create adds a restore point to dir while the cluster keeps serving. If it succeeds, the point restores every write that
-// a majority of its replicas acknowledged before the call, or a later write of the same key. A failed or canceled call
-// leaves the earlier points intact.
+// was acknowledged with its bucket's W before the call, or a later write of the same key. If it may not, the error matches
+// [ErrDoubtful]. A failed or canceled call leaves the earlier points intact.
 func Create(ctx context.Context, c Cluster, dir string, o Options) (Point, error) {
 	if o.Keep < 0 {
 		return Point{}, errors.New("backup.Options: Keep is negative; want 0 or more")

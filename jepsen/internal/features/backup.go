@@ -1,6 +1,7 @@
 package features
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -58,6 +59,10 @@ func (w *Workload) backUp(r *rand.Rand) *model.Operation {
 	var point backup.Point
 	o := w.runBackupCommand(r, "", func(p Process) (err error) {
 		point, err = backup.Create(w.ctx, p.Backups(), w.BackupDir, backup.Options{Buckets: buckets, Notify: w.logBackupNotice})
+		if errors.Is(err, backup.ErrDoubtful) { // it still has what a majority has acknowledged, which the model checks
+			w.logBackupNotice(err.Error())
+			return nil
+		}
 		return err
 	})
 

@@ -3,6 +3,7 @@ package sim_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -46,8 +47,17 @@ func (c *feedCluster) collectOneKey() {
 }
 
 func (c *feedCluster) backUpTo(dir string) (isFull bool) {
-	point := must.Get(backup.Create(c.t.Context(), backup.Embedded(c.node()), dir, backup.Options{Buckets: c.buckets, ExtendChain: true}))(c.t)
+	point, err := backup.Create(c.t.Context(), backup.Embedded(c.node()), dir, backup.Options{Buckets: c.buckets, ExtendChain: true})
+	must.Do(c.t, ignoreDoubt(err))
 	return len(point.Full) > 0
+}
+
+// ignoreDoubt accepts a doubtful backup, which is still a restore point, and whose chain must catch up after the fault.
+func ignoreDoubt(err error) error {
+	if errors.Is(err, backup.ErrDoubtful) {
+		return nil
+	}
+	return err
 }
 
 // A backup that began during an outage gets a delete from that outage, although the replication factor has grown before

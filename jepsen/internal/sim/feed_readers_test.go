@@ -244,7 +244,7 @@ func (r *feedReaders) backUp(dir string) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), 50*time.Second)
 	defer cancel()
 	_, err := backup.Create(ctx, backup.Embedded(r.node()), dir, backup.Options{Buckets: r.buckets, ExtendChain: true})
-	return err
+	return ignoreDoubt(err)
 }
 
 func (r *feedReaders) restore(dir, prefix string) {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -183,7 +184,7 @@ func TestFeed_CollectedActorsCauseOneEvent(t *testing.T) {
 	}
 }
 
-// A backup succeeds while a zone is down, and restores a write from the outage. It is a full one, because the remaining logs
+// A backup is saved while a zone is down, and restores a write from the outage. It is a full one, because the remaining logs
 // may lack a change. If half of the nodes seem down, the backup first tries whether another node can read the logs.
 func TestBackup_ZoneIsDown(t *testing.T) {
 	for nodes, timeout := range map[int]time.Duration{6: 10 * time.Second, 4: 2 * time.Minute} {
@@ -201,8 +202,9 @@ func TestBackup_ZoneIsDown(t *testing.T) {
 
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			if point := must.Get(backup.Create(ctx, backup.Embedded(c.node()), dir, backup.Options{Buckets: c.buckets}))(t); len(point.Full) != 1 {
-				t.Errorf("%d nodes: got the restore point %+v, want a full backup", nodes, point)
+			point, err := backup.Create(ctx, backup.Embedded(c.node()), dir, backup.Options{Buckets: c.buckets})
+			if len(point.Full) != 1 || !errors.Is(err, backup.ErrDoubtful) { // the zone may be cut off, and acknowledge writes
+				t.Errorf("%d nodes: got the restore point %+v and %v, want a full backup that is doubtful", nodes, point, err)
 			}
 
 			c.heal()

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -61,9 +59,8 @@ const (
 	// clockSampleTimeout bounds reading the members' clocks. It allows for a member that, before it responds, waits for
 	// the status of an unresponsive peer.
 	clockSampleTimeout = 3 * time.Second
-	// handoffTimeout bounds how long a backup waits for hinted handoff to finish, because a busy cluster always has
-	// some hints.
-	handoffTimeout = 30 * time.Second
+	// catchUpTimeout bounds each wait of a backup for nodes that are behind, with their cluster state or with writes.
+	catchUpTimeout = 30 * time.Second
 )
 
 // clusterView is the status of all members, as one node reported it when a backup or restore began.
@@ -122,21 +119,8 @@ func (v clusterView) downNodes() (names []string) {
 // full backup needs only a majority of each partition.
 func (v clusterView) lacksChangeLogs() bool { return len(v.downNodes()) > v.replicas()-v.majority() }
 
-// pendingHints counts all hints, and those whose target is up.
-func (v clusterView) pendingHints() (total, deliverable int64) {
-	for _, n := range v.Nodes {
-		if n.Status == nil {
-			continue
-		}
-		total += n.Status.Hints.Count
-		for _, target := range n.Status.Hints.Targets {
-			if v.isUp(request.MemberStatus{ID: target.Node}) {
-				deliverable += target.Count
-			}
-		}
-	}
-	return total, deliverable
-}
+// hasFallbacks reports whether a write can be acknowledged by members that are not its key's primaries.
+func (v clusterView) hasFallbacks() bool { return len(v.status().Members) > v.replicas() }
 
 func (v clusterView) newestStateVersion() (version uint64) {
 	for _, n := range v.Nodes {
@@ -147,51 +131,32 @@ func (v clusterView) newestStateVersion() (version uint64) {
 	return version
 }
 
-// degradation lists the nodes that are down and the pending hints, either of which can make a backup miss writes that
-// fewer than a majority acknowledged. It is empty if the cluster is healthy.
-func (v clusterView) degradation() string {
-	var causes []string
-	if down := v.downNodes(); len(down) > 0 {
-		causes = append(causes, humanize.EscapeUnprintable(humanize.List(down))+humanize.Plural(len(down), " is down", " are down"))
+// awaitCurrentState returns a view once its node has the newest cluster state, because an older state could omit a recently
+// created bucket.
+func awaitCurrentState(ctx context.Context, c Cluster) (clusterView, error) {
+	start := time.Now()
+	v, err := fetchView(ctx, c)
+	if err != nil {
+		return v, err
 	}
-	if hints, _ := v.pendingHints(); hints > 0 {
-		causes = append(causes, humanize.Count(hints, "hint")+" pending")
+
+	// Fix the target once, or a stream of changes to the cluster state would keep the node behind.
+	wantVersion := v.newestStateVersion()
+	for err == nil && v.status().Document.Version < wantVersion {
+		if time.Since(start) > catchUpTimeout {
+			return v, exit.With(exit.Unavailable, fmt.Errorf("node %s has an outdated cluster state; choose another with --url", v.Nodes[0].Name))
+		}
+		v, err = fetchNextView(ctx, c)
 	}
-	return strings.Join(causes, ", ")
+	return v, err
 }
 
-// awaitHandoff waits up to handoffTimeout for hinted handoff to the live nodes to finish, because scans do not read
-// hints. It also waits until the node that we query has the newest cluster state, because an older state could omit a
-// recently created bucket.
-func awaitHandoff(ctx context.Context, c Cluster, notify func(string)) (clusterView, error) {
-	var wantVersion uint64
-	for start, first := time.Now(), true; ; first = false {
-		v, err := fetchView(ctx, c)
-		if err != nil {
-			return v, err
-		}
-
-		// Fix the target once, or a stream of changes to the cluster state would keep the node behind.
-		if first {
-			wantVersion = v.newestStateVersion()
-		}
-
-		_, hints := v.pendingHints()
-		stale := v.status().Document.Version < wantVersion
-		timedOut := time.Since(start) > handoffTimeout
-		switch {
-		case stale && timedOut:
-			return v, exit.With(exit.Unavailable, fmt.Errorf("node %s has an outdated cluster state; choose another with --url", v.Nodes[0].Name))
-		case !stale && (hints == 0 || timedOut):
-			return v, nil
-		case first && hints > 0:
-			notify(fmt.Sprintf("waiting up to %v for the handoff of %s", handoffTimeout, humanize.Count(hints, "hint")))
-		}
-
-		if err := clock.Sleep(ctx, clock.System{}, viewCacheAge); err != nil {
-			return v, err
-		}
+// fetchNextView returns a view that was collected after the call began.
+func fetchNextView(ctx context.Context, c Cluster) (clusterView, error) {
+	if err := clock.Sleep(ctx, clock.System{}, viewCacheAge); err != nil {
+		return clusterView{}, err
 	}
+	return fetchView(ctx, c)
 }
 
 // clusterClock estimates cluster time, the median of the members' wall clocks. It is sampled once and then advances by

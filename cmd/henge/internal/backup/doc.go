@@ -11,7 +11,8 @@
 // incremental backups that follow it form a chain. Each file is complete and durable before the manifest
 // refers to it, so a crash leaves all earlier restore points intact.
 //
-// A successful backup contains every write that a majority of its replicas acknowledged before the backup began.
-// This rests on three rules: keys are read from a majority whatever the bucket's r is; a chain is extended only
-// after its checksums or ETags have been verified; and all times are the cluster's, never the local machine's.
+// A successful backup contains every write that was acknowledged with its bucket's W before the backup was started.
+// This rests on four rules: keys are read from a majority whatever the bucket's r is; the backup fails with ErrDoubtful
+// if that majority may lack a write (completeness.go); a chain is extended only after its checksums or ETags have been
+// verified; and all times are the cluster's, never the local machine's.
 package backup

@@ -28,6 +28,9 @@ func (d *Directory) List(buckets []string) ([]Listing, error) {
 		if len(p.Missing) > 0 {
 			listings[i].Notes = append(listings[i].Notes, "incomplete: lacks "+humanize.List(p.Missing))
 		}
+		if len(p.Doubtful) > 0 {
+			listings[i].Notes = append(listings[i].Notes, "may lack writes in "+humanize.List(p.Doubtful))
+		}
 	}
 	for _, name := range d.bucketNames() {
 		if len(buckets) == 0 || slices.Contains(buckets, name) {

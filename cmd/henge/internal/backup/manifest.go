@@ -24,6 +24,9 @@ const (
 	// ttlScopeManifestVersion marks a directory with documents that expire as a whole. Older releases would restore them
 	// into a bucket whose fields expire separately.
 	ttlScopeManifestVersion = 3
+	// guardedManifestVersion marks a directory whose Manifest.Level has reached formatlevel.GuardedBackups. Older releases
+	// ignore that field, and would remove all that they do not know when they save the manifest.
+	guardedManifestVersion = 4
 )
 
 // Manifest describes the contents of a backup directory.
@@ -34,6 +37,10 @@ type Manifest struct {
 	Complete time.Time           `json:"complete"` // start of the last successful backup of all buckets
 	Buckets  map[string]*History `json:"buckets"`
 
+	// Level is the highest format level of the clusters that were backed up. A program of a lower level must not save the
+	// manifest, because it drops unknown fields. A field that a restore needs may therefore be written only from the level of
+	// the release that introduces it. Releases up to 0.13.0 leave Level at 0.
+	Level int `json:"level,omitempty"`
 	// Revision is random, so that every save changes the manifest and makes that of a concurrent backup fail.
 	Revision string `json:"revision,omitempty"`
 	// Created is when the manifest was first written. Data files older than that belong to an earlier manifest that was
@@ -101,6 +108,8 @@ type RestorePoint struct {
 	Buckets int       `json:"buckets"`           // number of buckets backed up, changed or not
 	Only    []string  `json:"only,omitempty"`    // selected buckets, if the backup was not of all buckets
 	Missing []string  `json:"missing,omitempty"` // buckets whose backup failed or never ran
+	// Doubtful lists the buckets that were backed up, but may lack acknowledged writes.
+	Doubtful []string `json:"doubtful,omitempty"`
 }
 
 func (p RestorePoint) covers(bucket string) bool {
@@ -215,9 +224,24 @@ func (m *Manifest) currentAsOf(bucket string, i int, at time.Time) time.Time {
 	return files[i].Began
 }
 
-// LastBackupOf returns the start of the last backup that completed for a bucket, which must be in the manifest.
+// LastBackupOf returns the start of the last backup that completed without doubt for a bucket, which must be in the
+// manifest. It returns zero if there is none.
 func (m *Manifest) LastBackupOf(bucket string) time.Time {
-	return m.currentAsOf(bucket, len(m.Buckets[bucket].Files)-1, time.Time{})
+	h := m.Buckets[bucket]
+	last := m.currentAsOf(bucket, len(h.Files)-1, time.Time{})
+	for _, p := range slices.Backward(m.Points) {
+		switch {
+		case p.Began.After(last) || !p.covers(bucket):
+		case slices.Contains(p.Doubtful, bucket):
+			last = time.Time{}
+			if i := h.lastEndedBy(p.Began.Add(-time.Nanosecond)); i >= 0 {
+				last = m.currentAsOf(bucket, i, p.Began.Add(-time.Nanosecond))
+			}
+		default:
+			return last
+		}
+	}
+	return last
 }
 
 // endOfBackupAt finds the backup or backup file that began or ended at t, to the millisecond, and returns the time at
@@ -267,6 +291,10 @@ func (m *Manifest) recordDrops(live []wire.Bucket, now time.Time) {
 
 // requiredVersion returns the oldest format that can describe m.
 func (m *Manifest) requiredVersion() int {
+	if m.Level >= formatlevel.GuardedBackups {
+		return guardedManifestVersion
+	}
+
 	version := manifestVersion
 	for _, h := range m.Buckets {
 		for _, f := range h.Files {
@@ -286,8 +314,8 @@ func decodeManifest(raw []byte) (Manifest, error) {
 	if err := json.Unmarshal(raw, &m); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if m.Version < manifestVersion || m.Version > ttlScopeManifestVersion {
-		return m, fmt.Errorf("manifest has format %d, but this release reads formats %d to %d; upgrade henge", m.Version, manifestVersion, ttlScopeManifestVersion)
+	if m.Version < manifestVersion || m.Version > guardedManifestVersion {
+		return m, fmt.Errorf("manifest has format %d, but this release reads formats %d to %d; upgrade henge", m.Version, manifestVersion, guardedManifestVersion)
 	}
 
 	if m.Buckets == nil {

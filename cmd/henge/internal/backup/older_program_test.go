@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,8 +11,11 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -44,11 +48,11 @@ func restoreNotices(t *testing.T, c *testCluster, dir, bucket, as string) (notic
 	return notices
 }
 
-// A backup of an outdated cluster is refused. A node that has no level yet is not mistaken for one.
-func TestBackup_OutdatedCluster(t *testing.T) {
+// A backup of a cluster that is too old or too new is refused. A node that has no level yet is not mistaken for one.
+func TestBackup_UnsupportedCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 0)
-		for level, isRefused := range map[int]bool{0: false, ring.MinLevel - 1: true, ring.MinLevel: false} {
+		for level, isRefused := range map[int]bool{0: false, ring.MinLevel - 1: true, ring.MinLevel: false, ring.Level + 1: true} {
 			err := tryBackup(t, clusterAtLevel{c, level}, t.TempDir(), Options{}).err
 			if errors.Is(err, request.ErrLevel) != isRefused {
 				t.Errorf("at level %d: got %v, want ErrLevel: %t", level, err, isRefused)
@@ -57,15 +61,65 @@ func TestBackup_OutdatedCluster(t *testing.T) {
 	})
 }
 
-// A program that is older than the cluster warns and still saves. A restore repeats the warning, until a current program
-// has backed up the bucket, even if that is unchanged.
-func TestBackup_OlderThanCluster(t *testing.T) {
+// editManifest replaces the matches of a pattern in the manifest, and returns the result.
+func editManifest(t *testing.T, dir, pattern, replacement string) string {
+	t.Helper()
+	path := filepath.Join(dir, ManifestName)
+	edited := regexp.MustCompile(pattern).ReplaceAll(must.Get(os.ReadFile(path))(t), []byte(replacement))
+	must.Do(t, os.WriteFile(path, edited, 0o600))
+	return string(edited)
+}
+
+// A program leaves the manifest of a later level alone, even if it would prune or has a cluster of its own level. It can
+// still list the directory, but restores no bucket without its settings.
+func TestBackup_DirectoryOfLaterLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		c.create(t, "carts", wire.BucketChange{})
+		mustBackup(t, c, dir)
+		saved := editManifest(t, dir, `level": \d+`, fmt.Sprintf(`level": %d, "later_setting": true`, ring.Level+1))
+
+		c.put(t, "carts", "k", "v")
+		err := tryBackup(t, c, dir, Options{Force: true, Keep: time.Millisecond}).err
+		if now := must.Get(os.ReadFile(filepath.Join(dir, ManifestName)))(t); exit.Of(err) != exit.Data || string(now) != saved {
+			t.Errorf("got %v, and the manifest %s", err, now)
+		}
+
+		err = Restore(t.Context(), c, localStore(dir), RestoreOptions{Buckets: []string{"carts"}, As: "copy"})
+		wantContains(t, fmt.Sprint(err), "would omit; upgrade henge")
+		must.Do(t, must.Get(Open(t.Context(), localStore(dir)))(t).Close())
+	})
+}
+
+// The manifest keeps a version that release 0.13.0 reads for as long as the cluster can be rolled back to it. From then
+// on it has one that the release rejects, even if no bucket has changed.
+func TestManifest_VersionFollowsLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		for _, step := range []struct{ level, version int }{
+			{formatlevel.GuardedBackups - 1, manifestVersion},
+			{formatlevel.GuardedBackups, guardedManifestVersion},
+			{formatlevel.GuardedBackups - 1, guardedManifestVersion},
+		} {
+			mustBackup(t, clusterAtLevel{c, step.level}, dir)
+			m := must.Get(decodeManifest(must.Get(os.ReadFile(filepath.Join(dir, ManifestName)))(t)))(t)
+			if m.Version != step.version {
+				t.Errorf("at level %d: the manifest has version %d, want %d", step.level, m.Version, step.version)
+			}
+		}
+	})
+}
+
+// Releases up to 0.13.0 back up a cluster of a later level without its settings. A restore warns of that, until a current
+// program has backed up the bucket, even if that is unchanged.
+func TestRestore_FromOlderThanCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
 		c.create(t, "carts", wire.BucketChange{})
 		c.put(t, "carts", "k", "v")
 
-		wantContains(t, mustBackup(t, clusterAtLevel{c, ring.Level + 1}, dir).notices, "warning", "omits newer settings")
+		mustBackup(t, c, dir)
+		editManifest(t, dir, `"writer_level": \d+`, `"writer_level": 10`)
 		wantRestored(t, c, dir, "carts", map[string]string{"k": "v"})
 		wantContains(t, restoreNotices(t, c, dir, "carts", "first"), "warning", "newer settings are missing")
 
@@ -85,9 +139,7 @@ func TestRestore_TTLScopeFromOldRelease(t *testing.T) {
 		c.create(t, "plain", wire.BucketChange{})
 		mustBackup(t, c, dir)
 
-		path := filepath.Join(dir, "backup.json")
-		levels := regexp.MustCompile(`"writer_level": \d+,\s*"cluster_level": \d+`)
-		must.Do(t, os.WriteFile(path, levels.ReplaceAll(must.Get(os.ReadFile(path))(t), []byte(`"writer_level": 5`)), 0o600))
+		editManifest(t, dir, `"writer_level": \d+,\s*"cluster_level": \d+`, `"writer_level": 5`)
 		wantContains(t, restoreNotices(t, c, dir, "carts", "copy"), "may have had the TTL scope document", "henge bucket set copy --ttl-scope document")
 
 		notices := restoreNotices(t, c, dir, "carts", "prepared") + restoreNotices(t, c, dir, "plain", "plain2")
@@ -112,9 +164,7 @@ func TestRestore_RewrittenByOldRelease(t *testing.T) {
 			mustBackup(t, c, dir)
 			notices := restoreNotices(t, c, dir, "carts", "before")
 
-			path := filepath.Join(dir, "backup.json")
-			rewritten := regexp.MustCompile(unknownFields).ReplaceAll(must.Get(os.ReadFile(path))(t), nil)
-			must.Do(t, os.WriteFile(path, rewritten, 0o600))
+			editManifest(t, dir, unknownFields, "")
 			wantContains(t, restoreNotices(t, c, dir, "carts", "copy"), "warning: an older henge command has rewritten the backup")
 
 			mustBackup(t, c, dir)

@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -247,6 +248,10 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 		return nil, fmt.Errorf("no backup had ended by then; the oldest is %s", FormatTime(h.Files[0].Began))
 	}
 
+	if f := h.Files[i]; min(f.WriterLevel, f.ClusterLevel) > ring.Level {
+		return nil, fmt.Errorf("its backup has format level %d, whose settings this program would omit; upgrade henge", f.ClusterLevel)
+	}
+
 	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings, indexes: indexSet{h.Files[i].Indexes, h.Files[i].IndexLevels}}
 	p.Bucket = name
 	p.As = cmp.Or(r.As, name)
@@ -268,6 +273,9 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 	// Say where the result may not be what the user expects of this restore point.
 	if point, _ := r.dir.pointAt(r.at); slices.Contains(point.Missing, name) {
 		r.Notify(fmt.Sprintf("warning: the backup %s did not complete for bucket %s; using %s", FormatTime(point.Began), name, FormatTime(p.Of)))
+	}
+	if point, _ := r.dir.pointAt(r.at); slices.Contains(point.Doubtful, name) {
+		r.Notify(fmt.Sprintf("warning: the backup %s may lack acknowledged writes of bucket %s", FormatTime(point.Began), name))
 	}
 	if h.previousGeneration(i) >= 0 {
 		r.Notify(r.dir.describeRecreation(name, i, r.CommandFlags))
@@ -371,7 +379,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, RunID: rand.Text(), Now: r.clock.now,
 		KeepExisting: !r.Replace && p.catchUp == nil, DeleteExpired: p.catchUp != nil,
 		Documents: p.settings.Policy == ring.PolicyMerge, KeepLatest: resolved,
-		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
+		Write:  r.writeOptions(p),
 		Failed: func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
 	})
 	done()
@@ -384,6 +392,17 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		return fmt.Errorf("%s not restored; last failure: %w", humanize.Count(failed, "key"), lastFailure)
 	}
 	return r.finishBucket(ctx, p, keys)
+}
+
+func (r *restoreRun) writeOptions(p *bucketRestore) request.WriteOptions {
+	o := request.WriteOptions{TTL: request.NoTTL} // each record has its own expiry, or none
+
+	// The condition that keeps existing values can miss a put during a fault, which must then win by its timestamp.
+	keepsExisting := !r.Replace && p.catchUp == nil
+	if keepsExisting && p.settings.Policy == ring.PolicyLWW && r.view.status().Level >= formatlevel.BackdatedCreates {
+		o.Backdate = p.chain[len(p.chain)-1].Began
+	}
+	return o
 }
 
 // finishBucket checks the target after all keys have been written, and records what it holds.

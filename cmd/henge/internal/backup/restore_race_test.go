@@ -96,3 +96,34 @@ func TestRestore_RacesWithApplication(t *testing.T) {
 		})
 	}
 }
+
+// lateWriterKeys puts a key just after the restore has read it.
+type lateWriterKeys struct{ Keys }
+
+func (k lateWriterKeys) Get(ctx context.Context, key string, o request.ReadOptions) (request.Value, error) {
+	value, err := k.Keys.Get(ctx, key, o)
+	if _, putErr := k.Put(ctx, key, []byte("put"), request.WriteOptions{}); putErr != nil {
+		return value, putErr
+	}
+	return value, err
+}
+
+// A restore reads a key before it writes a record with siblings. In an lww bucket, it still keeps a put that follows the read.
+func TestRestore_SiblingsIntoLWWKeepPut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		c.create(t, "source", wire.BucketChange{})
+		c.create(t, "target", wire.BucketChange{Policy: new("lww")})
+		absent, _ := c.Bucket("source").Get(t.Context(), "k", henge.ReadOptions{})
+		for _, value := range []string{"left", "right"} {
+			must.Get(c.Bucket("source").Put(t.Context(), "k", []byte(value), henge.WriteOptions{Context: absent.Context}))(t)
+		}
+		mustBackup(t, c, dir)
+
+		c.wrap = func(_ string, keys Keys) Keys { return lateWriterKeys{keys} }
+		must.Do(t, Restore(t.Context(), c, localStore(dir), RestoreOptions{Buckets: []string{"source"}, As: "target", IgnorePolicy: true}))
+		if got := c.contents(t, "target")["k"]; got != "put" {
+			t.Errorf("the key has %q, want the later put", got)
+		}
+	})
+}

@@ -52,7 +52,7 @@ func Table() []Row {
 		{Quorum, "quorum", "too few replicas responded; nothing was written; status --check: some keys cannot be read or written"},
 		{Unknown, "unknown", "the write may or may not be stored: too few nodes acknowledged it in time"},
 		{Unavailable, "unavailable", "no node is reachable, or the node is not ready, overloaded or out of disk space"},
-		{Incomplete, "incomplete", "a listing or export ended before the last key, or a verified record is missing; import: the bucket cannot keep some keys' siblings; backup, restore: some keys are missing"},
+		{Incomplete, "incomplete", "a listing or export ended before the last key, or a verified record is missing; import: the bucket cannot keep some keys' siblings; backup, restore: some keys are missing, or a backup may lack acknowledged writes"},
 		{Address, "address", "serve, dev: cannot listen on an address, for example because the port is in use"},
 		{Peer, "peer", "serve: no --join address can be resolved, and --expect is not set"},
 		{Data, "data", "serve: the data directory is locked, or belongs to another cluster or a newer version; backup, restore: a file is missing or corrupt"},

@@ -30,6 +30,9 @@ func (im *importer) writeSiblings(ctx context.Context, r Record, o request.Write
 	}
 
 	live := slices.DeleteFunc(slices.Clone(r.Siblings), func(s Record) bool { return im.expiresWithin(s, 0) })
+	if policy == ring.PolicyLWW && im.opts.KeepExisting {
+		o.IfNoneMatch = "*" // a causal context protects no put that follows the read
+	}
 	if policy == ring.PolicySiblings || len(live) < 2 {
 		return im.putSiblings(ctx, r, o, seen)
 	}
@@ -74,8 +77,11 @@ func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOp
 		one := im.writeOptions(sibling, fmt.Sprintf("%s-%d", o.OpID, i))
 		one.Context = *seen
 		one.RetryAge = o.RetryAge
+		one.IfNoneMatch = o.IfNoneMatch
 		if _, err := im.bucket.Put(ctx, r.Key, sibling.Value, one); err == nil {
 			result = nil
+		} else if errors.Is(err, request.ErrPrecondition) && o.IfNoneMatch != "" {
+			return errKept
 		} else if !im.expiredInFlight(sibling, err) {
 			return err
 		}
