@@ -110,6 +110,19 @@ func TestManifest_VersionFollowsLevel(t *testing.T) {
 	})
 }
 
+// Below that level, the version still keeps a bucket from the releases that would restore it with other semantics.
+func TestManifest_VersionFollowsSettings(t *testing.T) {
+	for want, settings := range map[int]wire.Bucket{
+		linearizableManifestVersion: {Linearizable: true},
+		ttlScopeManifestVersion:     {TTLScope: ring.TTLScopeDocument},
+	} {
+		m := Manifest{Level: formatlevel.GuardedBackups - 1, Buckets: map[string]*History{"b": {Files: []File{{Settings: settings}}}}}
+		if got := m.requiredVersion(); got != want {
+			t.Errorf("%+v: got version %d, want %d", settings, got, want)
+		}
+	}
+}
+
 // Releases up to 0.13.0 back up a cluster of a later level without its settings. A restore warns of that, until a current
 // program has backed up the bucket, even if that is unchanged.
 func TestRestore_FromOlderThanCluster(t *testing.T) {
