@@ -334,7 +334,7 @@ func TestCorruption_NewerEncodingIsNotCorrupt(t *testing.T) {
 	})
 	for name, change := range map[string]func([]byte){
 		"with a newer encoding version": func(raw []byte) { raw[0] = 9 },
-		"with an unknown policy":        func(raw []byte) { raw[1] = 99 },
+		"with an unknown policy":        func(raw []byte) { raw[1] = 15 },
 	} {
 		raw := o.Append(nil)
 		change(raw)

@@ -112,6 +112,44 @@
 // inherited_expiry_test.go tests these rules, and TestSearch_ValueLifetimes of replication/internal/datapath/write checks the
 // invariant.
 //
+// # Exact resets
+//
+// A write that sets or removes a counter resets it. From format level 11, resets keep this invariant:
+//
+//	A replica's counter is the sum of the increments that it has received, each once, without those that the writer of a
+//	reset which it has received had seen.
+//
+// To drop the counter's entries does not suffice, because a concurrent increment copies its actor's sum to a new entry. The
+// write therefore stores a Reset for each run (counter_runs.go), which Join subtracts from any later entry of that run:
+//
+//	n1:  a1 +60 ──────────── a2 +10, sum 70 ──┐
+//	n2:  a1 +60 ── drop: Reset{a1, 1, 60} ────┴─▶ a2, sum 10
+//
+// Proof:
+//
+//  1. A writer has seen a prefix of each run, because an entry includes all that precede it. The coordinator computes the
+//     total of that prefix from the entry's list, and rejects the write if the list does not reach back to its end. It must
+//     have the entries that the client has read; see Seen.HasCounters.
+//
+//  2. The total of a prefix never changes, and of two prefixes one contains the other. A run that subtracts the longest is
+//     therefore right after any number of resets, in any order.
+//
+//  3. A retried increment can be in two runs, of which the writer may have seen one. The reset leaves a removal marker
+//     (duplicates.go), by which Join cancels the other copy. That is still listed, because the retry has pinned it.
+//
+//  4. A fold keeps its runs apart, and the next fold inherits them. A reset that is concurrent with that fold thus still finds
+//     them. It must cancel all inherited runs or none, so that it also applies to their remainder. No reset is concurrent with
+//     more, because GC folds only if the replicas agree on the runs of the previous fold (Object.DigestBefore).
+//
+//  5. GC drops a Reset once all replicas have it, and no hint or message in flight lacks it (protocol rule R5). The entry
+//     that the actor continues has then subtracted it. For the same reason, an actor needs no Reset when it removes its own entry.
+//
+// Bounded histories limit steps 3 and 5: a document keeps MaxResets resets, and a limited number of markers and pins.
+// docs/rare-cases.md lists the faults that must coincide to exceed them.
+//
+// TestSearch_Counters of replication/internal/datapath/write checks the invariant in every short schedule, and
+// TestCounters_RandomSchedules in long random ones.
+//
 // # Encoding
 //
 // Objects are encoded as follows, on disk and between nodes. n| is a uvarint length prefix, and numbers without a size
@@ -143,6 +181,12 @@
 //	└────────────┴──────────────┴───────────────┴───────┴─────────────────────┘
 //
 // If an object has pins (format level 5), 0x40 is added to its policy byte, and they follow ops in the same form.
+// If a document has resets (format level 11), 0x20 is added too, and they come next. counter_runs.go describes the metadata
+// of its counters.
+//
+//	resets    ┌───────┬─ count times ──────────────────────────────────────────────────────────┐
+//	          │ count │ actor 8 B │ counter │ last − counter │ total (varint) │ timestamp 8 B  │
+//	          └───────┴────────────────────────────────────────────────────────────────────────┘
 //
 // Bit 2 of a sibling's flags (format level 8) means that the 8 bytes of [Sibling.CopyOf] follow its timestamp. Bit 3
 // (format level 9) means that those of [Sibling.Replaced] come next. Bit 4 (format level 11) means that a [Lineage]

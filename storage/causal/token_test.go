@@ -76,7 +76,7 @@ func TestParseToken_RejectsMalformedBody(t *testing.T) {
 	good := appendOps(sampleObject().Context.appendTo([]byte{encodingV1}), sampleObject().Ops)
 	for name, body := range map[string][]byte{
 		"only a version byte": {encodingV1},
-		"wrong version":       append([]byte{encodingV1 + 1}, good[1:]...),
+		"wrong version":       append([]byte{tokenWithCounters + 1}, good[1:]...),
 		"truncated body":      good[:len(good)-1],
 		"trailing byte":       append(slices.Clip(good), 0),
 	} {

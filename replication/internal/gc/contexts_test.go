@@ -63,22 +63,17 @@ func TestContext_PutAfterReadOfFold(t *testing.T) {
 		c.isolate(c.leader)
 		return c.fallbacks[0]
 	}
-	emptyFallback := func(c keyCluster) *nodetest.Node {
-		c.isolate(c.fallbacks[0])
-		return c.fallbacks[0]
-	}
 
 	for name, tc := range map[string]struct {
 		bucket      ring.Bucket
 		coordinator func(keyCluster) *nodetest.Node
 		value       string
 	}{
-		"nearest coordinator":      {nearestBucket, otherReplica, `{"n":60,"x":1}`},
-		"leader is unreachable":    {fieldsBucket, afterCut, `{"n":60,"x":1}`},
-		"another number":           {nearestBucket, otherReplica, `{"n":7}`},
-		"number is omitted":        {nearestBucket, otherReplica, `{"x":1}`},
-		"fallback reads replicas":  {fieldsBucket, readingFallback, `{"n":60,"x":1}`},
-		"fallback without a value": {withQuorumsOfOne(fieldsBucket), emptyFallback, `{"n":60,"x":1}`},
+		"nearest coordinator":     {nearestBucket, otherReplica, `{"n":60,"x":1}`},
+		"leader is unreachable":   {fieldsBucket, afterCut, `{"n":60,"x":1}`},
+		"another number":          {nearestBucket, otherReplica, `{"n":7}`},
+		"number is omitted":       {nearestBucket, otherReplica, `{"x":1}`},
+		"fallback reads replicas": {fieldsBucket, readingFallback, `{"n":60,"x":1}`},
 	} {
 		for _, ttl := range []time.Duration{0, time.Hour} {
 			t.Run(name+"/"+ttl.String(), func(t *testing.T) {
@@ -87,7 +82,6 @@ func TestContext_PutAfterReadOfFold(t *testing.T) {
 					must.Get(tc.coordinator(c).CoordinateHere(t, c.key, tc.value, options))(t)
 
 					c.heal(c.leader)
-					c.heal(c.fallbacks[0])
 					time.Sleep(time.Minute) // for the hints
 					for _, n := range c.Nodes {
 						n.ExpectValues(t, c.key, tc.value)
@@ -96,6 +90,17 @@ func TestContext_PutAfterReadOfFold(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A fallback that has neither the fold nor its counters rejects the put, because it cannot know what the number includes.
+func TestContext_PutOfFoldOnEmptyFallback(t *testing.T) {
+	runWithKeyOn(t, 4, withQuorumsOfOne(fieldsBucket), func(t *testing.T, c keyCluster) {
+		options := request.WriteOptions{Context: c.foldOnLeader(t, time.Hour), TTL: time.Hour}
+		c.isolate(c.fallbacks[0])
+		if _, err := c.fallbacks[0].CoordinateHere(t, c.key, `{"n":60,"x":1}`, options); !errors.Is(err, request.ErrQuorum) {
+			t.Errorf("the put returned %v", err)
+		}
+	})
 }
 
 // readCartBeforePruning gives the key a cart with the given number of lines and an actor that has no entry left, and

@@ -114,12 +114,12 @@
 // # Keys that are in use
 //
 // Those tasks need equal digests, and so a key at rest. A live key that is written all the time or has a TTL is trimmed
-// instead, once it has enough obsolete actors, an old pin, or enough old entries in one counter (task.go). A trim is an
-// ordinary round with both comparisons, but it compares only the writes before a cutoff, which lies a minute back.
+// instead, once it has enough obsolete actors or resets, an old pin, or enough old entries in one counter (task.go). A trim is
+// an ordinary round with both comparisons, but it compares only the writes before a cutoff, which lies a minute back.
 //
 // An actor is writing if its last sibling or a recent operation is from the cutoff or later. A pin or counter entry is old if
-// it precedes the cutoff by causal.PinHorizon. The obsolete records are the old pins, and the actors that have no sibling,
-// recent operation or other pin. A key that hides a duplicate has none.
+// it precedes the cutoff by causal.PinHorizon. The obsolete records are the old pins, the resets from before the cutoff,
+// and the actors that have no sibling, recent operation or other pin. A key that hides a duplicate has none.
 //
 //  1. Replicas compare causal.Object.DigestBefore, which hashes the obsolete records and the version vector, without the
 //     counters of the writing actors. Equal digests mean that all replicas have seen the same writes before the cutoff: an
@@ -140,15 +140,15 @@
 //
 //  5. A fold undoes no removal or renewal. A replica that has removed or renewed the counters first meets their fold in a
 //     causal.Join, which drops the fold or gives it the renewal. The result covers the fold's dot, or has that dot with a
-//     later renewal, and so wins every further merge. A removal of only some of the counters leaves the whole fold.
+//     later renewal, and so wins every further merge. A reset of only some of their increments cancels those in the fold.
 //
 //  6. A causal context does the same to a fold as to its counters, whichever of them its client has read. If the coordinator
 //     has the fold, a context that covers the counters replaces it (document.Knows). If it has the counters, the context
 //     covers them too, because their actors stay until all replicas have the fold. A write that removes them then drops the
 //     fold, by its context or by rule 5. A put that keeps them leaves an object whose version vector covers the fold, but a
 //     join does not take that for a removal: a fold supersedes its counters, so whoever stores one has not seen the fold.
-//     The exception is a context that covers only some of the dots that a fold lists, because its read precedes one of the
-//     increments, or an earlier fold among them. A fold has only one sum, so all of it stays, as in rule 5.
+//     A context that covers only a part of a fold cancels that part, or its write is rejected; see "Exact resets" in package
+//     causal. Below format level 11 a fold has only one sum, so all of it stays, here and in rule 5.
 //
 //  7. If every replica coordinates the key, a quiet one's writes are overwritten and evicted from the recent operations, so
 //     its counter would change the digest. A trim then drops only obsolete actors, except the replicas' own, and compares

@@ -21,7 +21,8 @@
 //
 // Two nodes may apply the same increment, because a client retries after a timeout. That is why counters list their
 // operations: a read counts an operation only once even if two entries list it, and the actor with the higher ID
-// subtracts it from its sum at its next increment.
+// subtracts it from its sum before it forgets it. A write that sets or removes a counter cancels exactly the increments that it
+// has seen (resets.go).
 //
 // Concurrent writes can leave entries of different types at one path, and a read returns the type that was written
 // last. Counters are added to a register that holds an integer, and members are appended to a register that holds an

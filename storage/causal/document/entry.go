@@ -43,7 +43,7 @@ type counterOp struct {
 
 // maxOps is the number of recent increments that a counter remembers for deduplication. An older increment is counted
 // twice if a node that also applied it has been partitioned ever since. For retries, see Document.RemembersSince.
-const maxOps = 256
+const maxOps = causal.MaxListedIncrements
 
 // shortOpID truncates an operation ID to 64 bits, which suffices among one counter's recent operations.
 func shortOpID(op causal.OpID) [8]byte { return [8]byte(op[:8]) }

@@ -43,7 +43,7 @@ func (d *Document) loadExpired(w *Writer) error {
 // dropExpired removes the expired entries that w has seen, for a write that replaces the whole document.
 func (d *Document) dropExpired(w *Writer) {
 	d.root.forEachNode(func(n *node) {
-		n.expired = slices.DeleteFunc(n.expired, func(e entry) bool { return w.mayReplace(&e) })
+		n.expired = slices.DeleteFunc(n.expired, func(e entry) bool { return w.mayReplace(&e) && w.removes(&e) })
 	})
 }
 

@@ -58,7 +58,7 @@ func (n *node) expiringMembers(array []byte, w *Writer) *jsonSet {
 func (n *node) replaceAround(kept *jsonSet, array []byte, w *Writer) {
 	n.dropSubtree(func(e *entry) bool {
 		isKept := e.path == n.path && e.ContentType == kindMember && kept.has(e.json)
-		return !isKept && w.mayReplace(e)
+		return !isKept && w.removes(e)
 	})
 	if others := slices.DeleteFunc(splitArray(array), kept.has); len(others) > 0 {
 		w.addEntry(n, kindRegister, joinArray(others))

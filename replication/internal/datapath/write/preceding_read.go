@@ -117,12 +117,12 @@ func (w *Operation) isNoop(read *causal.Object, responses request.Answers) bool 
 	return !mayExist && !req.needsDuplicateCheck && !w.Outcome.mayHaveCopy
 }
 
-// fetchSeenVersions reads from more nodes before an update of a JSON CRDT, if the client's causal context covers
-// versions that the quorum read did not find. An update can remove or replace only those CRDT entries that the
-// coordinator has. If an entry that the client has read may be only on a node that is down, an update that replaces entries
+// fetchSeenVersions reads from more nodes before a write that needsSeenEntries, if the client's causal context covers
+// versions that the quorum read did not find.
+// If an entry that the client has read may be only on a node that is down, a write that replaces entries
 // is rejected, because entries that the client believes removed would reappear when that node returns.
 func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causal.Object) (*causal.Object, error) {
-	if w.req.update == nil || w.req.clientContext == nil || read.Seen().Context.Includes(w.req.clientContext.Context) {
+	if !w.req.needsSeenEntries() || read.Seen().Context.Includes(w.req.clientContext.Context) {
 		return read, nil
 	}
 
@@ -134,7 +134,7 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 		if err == nil {
 			read = causal.Join(read, more)
 		}
-		if !w.req.update.Replaces() || w.req.findsSeenEntries(read, wp.ClusterTime.Time()) {
+		if w.req.update != nil && !w.req.update.Replaces() || w.req.findsSeenEntries(read, wp.ClusterTime.Time()) {
 			return read, nil
 		}
 		if err != nil {
@@ -155,6 +155,29 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 	}
 }
 
+// needsSeenEntries reports whether the coordinator must have the entries of a document that the client has read. An update can
+// remove only those that it has. A put or delete removes others by its context, but needs the sums of counters to reset them,
+// which a matching ETag implies.
+func (req *writeRequest) needsSeenEntries() bool {
+	return req.clientContext != nil && (req.update != nil || req.clientContext.HasCounters && !req.namesVersion())
+}
+
+// fetchSeenCounters is fetchSeenVersions for a put or delete, whose preceding read returns nil if it has read nothing.
+func (wp *Path) fetchSeenCounters(ctx context.Context, w *Operation, read *causal.Object) (*causal.Object, error) {
+	if !w.req.needsSeenEntries() || w.Placement.IsSingleReplica() {
+		return read, nil
+	}
+
+	found := read
+	if found == nil && w.Placement.IsReplica {
+		found, _ = wp.Store.ReadMetadata(ctx, w.Key) // the write itself reports an unreadable copy
+	}
+	if w.req.findsSeenEntries(found, wp.ClusterTime.Time()) {
+		return read, nil
+	}
+	return wp.fetchSeenVersions(ctx, w, read)
+}
+
 const textReadAgain = "the causal context may cover a write that no reachable node has, so read the key again and use the new context"
 
 // findsSeenEntries reports whether a document stores or has superseded every entry that the write's client has read. It
@@ -165,6 +188,8 @@ func (req *writeRequest) findsSeenEntries(o *causal.Object, now int64) bool {
 	switch {
 	case found.Includes(req.clientContext.Context):
 		return true
+	case req.update == nil: // the context of a put or delete has the effect of those removals
+		return o.HasEntriesOf(req.clientContext)
 	case !found.Includes(req.clientContext.OfEntries()):
 		return false
 	case o.HasRecord(req.opID): // an earlier attempt has applied the update

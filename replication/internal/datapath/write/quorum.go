@@ -67,6 +67,9 @@ func (q *quorumWrite) readPlanned(ctx context.Context, w *Operation) (err error)
 		q.read, q.noop, err = q.writes.readBeforeWrite(ctx, w)
 	case w.Plan.read == readUnlessLeased:
 		q.read, err = q.writes.readIfStale(ctx, w)
+		if err == nil {
+			q.read, err = q.writes.fetchSeenCounters(ctx, w, q.read)
+		}
 	}
 	return err
 }

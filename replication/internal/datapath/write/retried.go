@@ -253,7 +253,8 @@ func (m *mutation) checkCounterHistory(current *causal.Object, live []causal.Sib
 	if current.RemembersSince(causal.StampOf(since)) {
 		return nil
 	}
-	if d, err := document.Of(live); err == nil && !d.RemembersSince(req.update, since.UnixMilli()) { // the edit reports err
+	d, err := document.Of(live) // the edit reports err
+	if err == nil && !d.RemembersSince(req.update, since.UnixMilli()) || req.update.MayHaveReset(current, req.opID, causal.StampOf(since)) {
 		return fmt.Errorf("%w: the increment of %q in bucket %q may have been applied, but the counter has had too many increments since its first attempt to know; it was not applied again",
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 	}
