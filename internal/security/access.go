@@ -138,7 +138,12 @@ func isRemoteClient(ctx context.Context, remoteAddr string) bool {
 		}
 	}
 
-	// Such middleware often sets an address without a port, and a Unix socket has none.
+	// The peer of a Unix socket has no IP address. Parsing its name would allocate two errors for each request.
+	if !strings.ContainsAny(remoteAddr, ".:") {
+		return false
+	}
+
+	// Such middleware often sets an address without a port.
 	host, _, err := net.SplitHostPort(remoteAddr)
 	if err != nil {
 		host = remoteAddr
