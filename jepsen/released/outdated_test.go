@@ -4,17 +4,22 @@ package released
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/ring/secret"
 )
 
 // Members without a majority cannot raise an outdated cluster state. They reject requests and run no background work, and they
@@ -33,7 +38,7 @@ func TestOutdated_WaitsForMajority(t *testing.T) {
 				if want := c.snapshot.Hints["n4"]; status.Hints.Count != want {
 					c.t.Errorf("n4 has %d of its %d hints", status.Hints.Count, want)
 				}
-				if history := must.Get(c.nodes["n4"].History(ctx))(c.t); len(history.Samples) > 0 {
+				if history := c.readHistory(ctx, "n4"); len(history.Samples) > 0 {
 					c.t.Errorf("the background workers run: one has recorded %d samples", len(history.Samples))
 				}
 				for name, node := range c.nodes {
@@ -57,6 +62,23 @@ func TestOutdated_WaitsForMajority(t *testing.T) {
 			})
 		})
 	}
+}
+
+// readHistory returns the samples of traffic, which a background worker records.
+func (c *cluster) readHistory(ctx context.Context, name string) (history request.History) {
+	c.t.Helper()
+	r := httptest.NewRequestWithContext(ctx, http.MethodGet, wire.ClusterHistory, http.NoBody)
+	if c.snapshot.Secret != "" {
+		r.Header.Set("Authorization", "Bearer "+must.Get(secret.Parse([]byte(c.snapshot.Secret)))(c.t).AdminToken(time.Now()))
+	}
+
+	w := httptest.NewRecorder()
+	c.nodes[name].Handler().ServeHTTP(w, r)
+	if w.Code != http.StatusOK {
+		c.t.Fatalf("read the history of %s: status %d, %s", name, w.Code, w.Body)
+	}
+	must.Do(c.t, json.Unmarshal(w.Body.Bytes(), &history))
+	return history
 }
 
 func (c *cluster) readFormat(name string) string {
