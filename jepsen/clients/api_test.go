@@ -27,7 +27,7 @@ func TestAPI(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, driver, string){
 			"Keys": testKeys, "Values": testValues, "Siblings": testSiblings, "Conditions": testConditions,
 			"Updates": testUpdates, "Inheritance": testInheritance, "Batches": testBatches,
-			"UpdateResults": testUpdateResults, "Create": testCreate, "Locks": testLocks,
+			"UpdateResults": testUpdateResults, "Create": testCreate, "Locks": testLocks, "Edits": testEdits,
 		} {
 			t.Run(name, func(t *testing.T) { test(t, d, t.Name()) })
 		}
@@ -173,6 +173,23 @@ func testInheritance(t *testing.T, d driver, key string) {
 			t.Errorf("bucket %s: got expiry %v and metadata %q, want %v and %q", bucket, after.Expires, after.Meta, before.Expires, options.Meta)
 		}
 	}
+}
+
+// A client keeps the order of its caller's edits, so that a node can reject those that it would apply in another.
+func testEdits(t *testing.T, d driver, key string) {
+	const bucket = model.DocumentBucket
+	d.ok(t, newCommand("put", bucket, key, `{"count":null}`))
+	d.ok(t, newCommand("patch", bucket, key, `{"inc":{"count":1}}`))
+	d.ok(t, newCommand("patch", bucket, key, `{"set":{"count":10},"inc":{"count":2}}`))
+
+	for _, update := range []string{`{"inc":{"count":5},"set":{"count":0}}`, `{"set":{"count":0},"drop":["count"]}`, `{"drop":["/count"]}`} {
+		patch := newCommand("patch", bucket, key, update)
+		inBatch := d.ok(t, command{Op: "batch", Bucket: bucket, Items: []command{patch}}).Items[0]
+		if alone := d(patch); alone.Code != "bad_update" || inBatch.Code != "bad_update" {
+			t.Errorf("%s: got %+v, and in a batch %+v; want bad_update", update, alone, inBatch)
+		}
+	}
+	d.get(bucket, key).wantCount(t, 12)
 }
 
 // The items of a key run in order and fail separately, and a batch may exceed the limit of one request.

@@ -111,7 +111,8 @@
  */
 
 /**
- * An update of a CRDT document. Fields are addressed by paths such as "items/apple".
+ * An update of a CRDT document. Fields are addressed by paths such as "items/apple". List the edits of one
+ * field as patch, drop, set, remove, add, inc; an order that would give another result is rejected.
  * @typedef {object} Edits
  * @property {Record<string, unknown>} [set]
  * @property {string[]} [drop]

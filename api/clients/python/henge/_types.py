@@ -87,7 +87,11 @@ class BatchItem(ItemOptions, total=False):
 
 
 class Edits(TypedDict, total=False):
-    """An update of a CRDT document. Fields are addressed by paths such as "items/apple"."""
+    """An update of a CRDT document. Fields are addressed by paths such as "items/apple".
+
+    List the edits of one field as patch, drop, set, remove, add, inc. An order that would give another result is
+    rejected.
+    """
 
     set: Mapping[str, Any]
     drop: Sequence[str]
