@@ -46,8 +46,10 @@ func (im *importer) writeSiblings(ctx context.Context, r Record, o request.Write
 	r.Siblings = live
 	if policy == ring.PolicyLWW {
 		r.Siblings = live[len(live)-1:]
+		err = im.putSiblings(ctx, r, o, seen)
+	} else {
+		err = im.writeMerged(ctx, r, o)
 	}
-	err = im.putSiblings(ctx, r, o, seen)
 	if err == nil {
 		im.opts.KeepLatest.Add(r.Key)
 	}
