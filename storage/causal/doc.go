@@ -192,5 +192,8 @@
 // (format level 9) means that those of [Sibling.Replaced] come next. Bit 4 (format level 11) means that a [Lineage]
 // follows them: the distance of its ballot from the timestamp, the counter of its base and, unless that is 0, the 8 bytes of
 // the actor. Bit 5 (format level 11) adds an [InheritedExpiry]: the actor and the counter of its origin, and the time of its
-// renewal.
+// renewal. Bit 6 (format level 11) adds an [Origin]: its two dots, and the distance of its timestamp from the sibling's.
+//
+// If a document has a history (format level 11), 0x10 is added to its policy byte, and the records precede the siblings; see
+// history.go.
 package causal

@@ -182,7 +182,7 @@ func TestContext_UpdateAfterRemovalOnNodeThatIsDown(t *testing.T) {
 				c.update(t, c.leader, `{"set":{"x":0}}`, request.WriteOptions{W: request.All})
 				c.update(t, c.leader, tc.start, request.WriteOptions{W: request.All})
 				c.isolate(c.third)
-				must.Get(c.third.CoordinateHere(t, c.key, `{"x":0}`, request.WriteOptions{W: 1}))(t) // removes f
+				must.Get(c.third.CoordinateHere(t, c.key, `{"x":0}`, request.WriteOptions{W: 1, Context: c.listContext(t, c.third)}))(t) // only removes f
 				c.update(t, c.leader, `{"set":{"x":1}}`, request.WriteOptions{})
 				must.Get(c.third.Replica.JoinLocal(t.Context(), c.key, c.stored(t, c.leader), storage.KindJoin))(t)
 

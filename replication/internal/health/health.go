@@ -49,6 +49,8 @@ type Node struct {
 	Detail    string        // the error message, if the node rejected the last probe
 	Since     time.Time     // when the node went down, if it is down
 	ChangedAt time.Time     // when the node last started, went down or came up
+	// ReturnedAt is when the node last came up after it had been down, or zero.
+	ReturnedAt time.Time
 	// HasFailedStore is set from a probe that returns CodeStoreFailed until the node restarts.
 	HasFailedStore bool
 

@@ -126,6 +126,7 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 		record.Reason = ""
 		record.Since = time.Time{}
 		record.ChangedAt = h.opts.Clock.Now()
+		record.ReturnedAt = record.ChangedAt
 		record.Cause = ""
 		record.Detail = ""
 	case changed:

@@ -31,6 +31,13 @@
 // The entries of one number share their expiry, or a counter would lose what retired actors have added. An increment with a
 // TTL renews the others, and one without inherits their expiry. Only a register that was set without a TTL keeps none.
 //
+// # History
+//
+// From format level 11, a write records hashes of the entries that it replaces (history.go). A put with a causal context
+// compares its value with them, so that it writes only what its client has changed (three_way.go). A write that gives a value
+// a new entry without setting it records the origin of that value, so that a removal applies to both (causal.Origin).
+// Concurrent removals from an array that was set as a whole each leave a part of it, and a read shows what all parts have.
+//
 // # Document expiry
 //
 // A bucket's TTL scope says what expires. In the scope "field", each entry has its own expiry. In the scope "document",
@@ -78,5 +85,6 @@
 //
 // expiry_test.go, renewal_test.go and lifetime_test.go check the rules of expiry. document_test.go and counter_test.go
 // check the merge, set_test.go which elements are equal, removals_test.go which updates may miss a removal, and
-// duplicates_test.go and replaced_test.go the entries of retried writes.
+// duplicates_test.go and replaced_test.go the entries of retried writes. three_way_test.go searches the writes with
+// held contexts, and the removals during a network partition.
 package document

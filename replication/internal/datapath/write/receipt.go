@@ -93,6 +93,9 @@ func (w *Operation) isOnlyValue(live []causal.Sibling) bool {
 // because the write has either created or replaced every live entry of the document.
 func (w *Operation) hasSeenAll(live []causal.Sibling) bool {
 	e := &w.Outcome.effect
+	if e.keptChanges {
+		return false
+	}
 	for i := range live {
 		replaced := e.replacedDocument && (e.seen == nil || e.seen.Context.Covers(live[i].Dot))
 		if live[i].Op != w.req.opID && !replaced {

@@ -19,6 +19,7 @@ import (
 type writeEffects struct {
 	sets, removes itemSet
 	kept          itemSet  // what an attempt of a put has left in place, because it seemed unchanged
+	repeated      itemSet  // what it has written again for that reason, so that a removal of the earlier entry applies to it
 	replaced      writeSet // the writes of which it has replaced a version, directly or by way of others
 	missed        writeSet // the writes that one of its versions has not seen
 	versions      int8
@@ -91,10 +92,13 @@ func (s *historySearch) recordEffects(h *history, a attempt) {
 	}
 
 	if c.op == datapath.OpPut && s.policy == ring.PolicyMerge {
-		entries := s.read(h, object).entries
+		entries, derived := s.read(h, object).entries, s.read(h, object).derived
 		for i := range numItems {
 			if c.sets.has(i) && !entries[i].has(a.write) {
 				c.kept |= 1 << i
+			}
+			if derived[i].has(a.write) {
+				c.repeated |= 1 << i
 			}
 		}
 	}
@@ -283,8 +287,6 @@ func (j *judge) checkLoss(write int8, i item) statespace.Verdict {
 	case !j.isPresent(write, i) && j.isSuperseded(write, i, 1<<write, c.follows):
 		return statespace.Verdict{}
 
-	case c.kept.has(i) && j.quorums != majorities:
-		return allowance("a put on a stale replica leaves a field unchanged")
 	case !j.isPresent(write, i) && !j.isSuperseded(write, i, 1<<write, ignoreOrder):
 		return lostVerdict
 	case j.h.causes&reapplied != 0:
@@ -323,7 +325,7 @@ func (j *judge) isSuperseded(last int8, i item, chain, earlier writeSet) bool {
 	// A put that leaves an item unchanged relies on the siblings of other writes.
 	sources := writeSet(1) << last
 	for other, c := range j.h.writes[:j.h.begun] {
-		if j.h.writes[last].kept.has(i) && c.sets.has(i) && (i == setMember || j.valueOf(int8(other), i) == j.valueOf(last, i)) {
+		if (j.h.writes[last].kept | j.h.writes[last].repeated).has(i) && c.sets.has(i) && (i == setMember || j.valueOf(int8(other), i) == j.valueOf(last, i)) {
 			sources |= 1 << other
 		}
 	}

@@ -183,6 +183,9 @@ func (key requestKey) newRequest() *writeRequest {
 	}
 	if key.kind.hasContext {
 		req.clientContext = new(key.context.Seen())
+		if key.context != nil && key.context.Policy == causal.Merge {
+			req.clientContext.Summary = key.context.Summary()
+		}
 	}
 	if req.op == datapath.OpMerge {
 		update, err := document.ParseUpdate(req.value)
@@ -206,6 +209,7 @@ func (key requestKey) newRequest() *writeRequest {
 // A reading is what a get returns, with its conflicts.
 type reading struct {
 	entries [numItems]writeSet // the writes that have created the item's siblings
+	derived [numItems]writeSet // those of them that have only written an entry again
 	values  [numItems]writeSet // the writes whose values these siblings have
 	shown   [numItems]writeSet // those values without the conflicts of a document
 	counts  [maxWrites]int     // how often each increment counts
@@ -234,6 +238,9 @@ func readDocument(o *causal.Object) (r reading) {
 		length, used := binary.Uvarint(s.Value)
 		path, value := s.Value[used:][:length], s.Value[used:][length:]
 		for i, itemPath := range itemPaths {
+			if string(path) == itemPath && s.Origin != nil {
+				r.derived[i] |= 1 << writeOf(s.Op)
+			}
 			switch {
 			case string(path) != itemPath:
 			case item(i) == counter:

@@ -1,0 +1,246 @@
+package causal
+
+import (
+	"cmp"
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+)
+
+// From format level 11, a document has a history: the entries that its latest writes have replaced or removed, as hashes.
+// It lets a put with a causal context tell which fields its client has left as it read them (package document), and a merge
+// drop the entries that are derived from a removed value (origin.go).
+//
+// The history is bounded, and GC discards it. A put therefore relies on it only if the entries that remain of its client's
+// read, together with those that the history shows to have been replaced since, have the checksum in its context.
+
+// MaxReplaced limits Object.History, which keeps the latest replacements at about 24 bytes each.
+const MaxReplaced = 128
+
+// ReplacedKind is what a ReplacedEntry stands for. It is a stored format.
+type ReplacedKind uint8
+
+// The values of ReplacedKind. Of one write's records, the later kinds are evicted first, so that the record of an array
+// implies those of its elements.
+const (
+	ReplacedElement  ReplacedKind = iota // an element that was removed from an array in a register
+	ReplacedMember                       // a member of a set
+	ReplacedRegister                     // a register
+	ReplacedCounter                      // a counter or a fold, with the hash of its whole number
+)
+
+// ReplacedEntry is a record in the history of a document.
+type ReplacedEntry struct {
+	By      Dot   // the write that has replaced the entry
+	At      Stamp // the timestamp of that write
+	Entry   Dot   // the entry's Origin.Content; for an element, the Origin.Set of its array
+	Written Stamp // the timestamp of the entry
+	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero
+	Path    uint32
+	Hash    uint32 // of the path and the value; 0 if the entry had expired
+	Kind    ReplacedKind
+
+	// IsFinal means that the write has named the value as one to remove, or has a causal context; see origin.go.
+	IsFinal bool
+}
+
+// compareReplaced orders a history, newest first.
+func compareReplaced(a, b ReplacedEntry) int {
+	if a.At != b.At {
+		return cmp.Compare(b.At, a.At)
+	}
+	return cmp.Or(a.By.Compare(b.By), cmp.Compare(a.Kind, b.Kind), a.Entry.Compare(b.Entry), cmp.Compare(a.Hash, b.Hash),
+		cmp.Compare(a.Path, b.Path), cmp.Compare(a.Written, b.Written), a.Removed.Compare(b.Removed), cmp.Compare(a.encodedFlags(), b.encodedFlags()))
+}
+
+// joinHistories returns the newest records of both lists, of which only the first has to be a history.
+func joinHistories(a, b []ReplacedEntry) []ReplacedEntry {
+	if len(b) == 0 || slices.Equal(a, b) {
+		return a
+	}
+	all := slices.Concat(b, a)
+	slices.SortFunc(all, compareReplaced)
+	all = slices.Compact(all)
+	return all[:min(len(all), MaxReplaced)]
+}
+
+// WithReplaced returns the document o with further records in its history. They must be those of the write that has created o.
+func (o *Object) WithReplaced(records []ReplacedEntry) *Object {
+	if len(records) == 0 {
+		return o
+	}
+	next := *o
+	next.History = joinHistories(o.History, records)
+	return &next
+}
+
+// A Summary identifies the entries that a read of a document has found. The zero value means that they are unknown.
+type Summary struct {
+	Checksum uint64 // of the registers and members, by their Origin.Content
+	Numbers  uint64 // how many paths have counters, whose dots change with every increment; 0 if their values were omitted
+}
+
+// Summary returns the summary of a read of the document o. It requires format level 11.
+func (o *Object) Summary() Summary { return o.summarize(o.Context, nil) }
+
+// ReplacedSince returns the records of what a client with the given context has read, and others have replaced since. Those of
+// counters may also stand for later increments.
+func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
+	if o == nil {
+		return nil
+	}
+
+	for _, r := range o.History {
+		if seen.Covers(r.By) || r.Kind != ReplacedCounter && !seen.Covers(r.Entry) {
+			continue
+		}
+
+		// Concurrent writes can replace one entry, and the client may have read the result of one of them.
+		isSeenReplacement := func(other ReplacedEntry) bool {
+			isSame := other.Entry == r.Entry && other.Kind == r.Kind && (r.Kind != ReplacedElement || other.Hash == r.Hash)
+			return isSame && seen.Covers(other.By)
+		}
+		if !slices.ContainsFunc(o.History, isSeenReplacement) {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// AccountsFor reports whether every entry that a client has read is still in the document o, or among the given results of
+// ReplacedSince.
+func (o *Object) AccountsFor(seen *Seen, replaced []ReplacedEntry) bool {
+	found := o.summarize(seen.Context, replaced)
+	return found.Checksum == seen.Summary.Checksum && found.Numbers >= seen.Summary.Numbers
+}
+
+// HasContentSeenBy reports whether a client with the given context has read sibling s of o, or an entry that s only repeats.
+func (o *Object) HasContentSeenBy(seen Context, s *Sibling) bool {
+	return seen.Covers(s.Source().Content) && o.IsSeenBy(seen, s)
+}
+
+func (o *Object) summarize(seen Context, replaced []ReplacedEntry) Summary {
+	var siblings []Sibling
+	if o != nil {
+		siblings = o.Siblings
+	}
+
+	// Only derived and replaced entries can be listed twice, so the others need no sorting.
+	checksum := uint64(1)
+	var repeatable []Dot
+	var numbers []uint32
+	for i := range siblings {
+		switch s := &siblings[i]; {
+		case s.Tombstone || s.ContentType == ExpiryEntry:
+		case s.ContentType == Counter || s.ContentType == Fold:
+			if !s.Stripped {
+				d := newDecoder(s.Value)
+				numbers = append(numbers, HashPath(d.Take(d.readSize())))
+			}
+		case s.Origin == nil && seen.Covers(s.Dot):
+			checksum += hashDot(s.Dot)
+		case s.Origin != nil && o.HasContentSeenBy(seen, s):
+			repeatable = append(repeatable, s.Origin.Content)
+		}
+	}
+
+	for _, r := range replaced {
+		switch r.Kind {
+		case ReplacedRegister, ReplacedMember:
+			repeatable = append(repeatable, r.Entry)
+		case ReplacedCounter:
+			numbers = append(numbers, r.Path)
+		case ReplacedElement:
+		}
+	}
+
+	slices.SortFunc(repeatable, Dot.Compare)
+	for _, dot := range slices.Compact(repeatable) {
+		checksum += hashDot(dot)
+	}
+	slices.Sort(numbers)
+	return Summary{Checksum: max(checksum, 1), Numbers: uint64(len(slices.Compact(numbers)))}
+}
+
+// hashDot mixes the bits of a dot, so that the sums of two sets of dots differ. Contexts contain the result, so it must
+// never change.
+func hashDot(d Dot) uint64 {
+	const odd = 0x9e3779b97f4a7c15
+	h := uint64(d.Actor)*odd + d.Counter
+	for range 3 {
+		h = (h ^ h>>32) * odd
+	}
+	return h
+}
+
+// HashPath returns the ReplacedEntry.Path of a JSON Pointer.
+func HashPath(path []byte) uint32 { return crc32.ChecksumIEEE(path) }
+
+// The flags of an encoded ReplacedEntry, above the two bits of its kind.
+const (
+	replacedKindMask   = 1<<2 - 1
+	replacedIsRemoved  = 1 << 2 // Removed equals Entry
+	replacedHasRemoved = 1 << 3 // Removed is another dot, which follows
+	replacedIsFinal    = 1 << 4
+	minReplacedSize    = 1 + 4 + 8
+)
+
+func (r *ReplacedEntry) encodedFlags() byte {
+	flags := byte(r.Kind)
+	if r.Removed == r.Entry {
+		flags |= replacedIsRemoved
+	} else if r.Removed != (Dot{}) {
+		flags |= replacedHasRemoved
+	}
+	if r.IsFinal {
+		flags |= replacedIsFinal
+	}
+	return flags
+}
+
+// appendHistory encodes each record relative to its predecessor.
+func appendHistory(dst []byte, history []ReplacedEntry) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(history)))
+	var previous ReplacedEntry
+	for _, r := range history {
+		flags := r.encodedFlags()
+		dst = appendDotAfter(append(dst, flags), previous.By.Actor, r.By)
+		dst = binary.AppendUvarint(dst, uint64(previous.At-r.At))
+		dst = appendDotAfter(dst, r.By.Actor, r.Entry)
+		dst = binary.AppendUvarint(dst, uint64(r.At-r.Written))
+		dst = binary.BigEndian.AppendUint64(dst, uint64(r.Path)<<32|uint64(r.Hash))
+		if flags&replacedHasRemoved != 0 {
+			dst = appendDotAfter(dst, r.Entry.Actor, r.Removed)
+		}
+		previous = r
+	}
+	return dst
+}
+
+func (d *decoder) readHistory() []ReplacedEntry {
+	history := make([]ReplacedEntry, d.readCount(minReplacedSize, MaxReplaced))
+	d.Check(len(history) > 0)
+
+	var previous ReplacedEntry
+	for i := range history {
+		flags := d.Byte()
+		r := ReplacedEntry{Kind: ReplacedKind(flags & replacedKindMask), By: d.readDotAfter(previous.By.Actor)}
+		r.At = previous.At - Stamp(d.Uint())
+		r.Entry = d.readDotAfter(r.By.Actor)
+		r.Written = r.At - Stamp(d.Uint())
+		hashes := d.Uint64()
+		r.Path, r.Hash = uint32(hashes>>32), uint32(hashes)
+		if flags&replacedIsRemoved != 0 {
+			r.Removed = r.Entry
+		} else if flags&replacedHasRemoved != 0 {
+			r.Removed = d.readDotAfter(r.Entry.Actor)
+		}
+		r.IsFinal = flags&replacedIsFinal != 0
+
+		d.Check(flags == r.encodedFlags())
+		d.Check(i == 0 || compareReplaced(previous, r) < 0)
+		history[i] = r
+		previous = r
+	}
+	return history
+}
