@@ -60,6 +60,8 @@ var keyKinds = []keyKind{
 	{"cart", "carts", withAndWithoutTTL, (*liveKey).editCart, (*liveKey).checkDocument},
 	{"nearest-lww", "nearest", withTTL, (*liveKey).put, (*liveKey).checkNumber},
 	{"nearest-counter", "nearest-documents", withAndWithoutTTL, (*liveKey).increment, (*liveKey).checkDocument},
+	{"reset-counter", "documents", withTTL, (*liveKey).incrementAndReset, (*liveKey).checkDocument},
+	{"nearest-reset-counter", "nearest-documents", withoutTTL, (*liveKey).incrementAndReset, (*liveKey).checkDocument},
 }
 
 // liveKey is a key with one writer, which therefore knows the key's value.
@@ -129,6 +131,29 @@ func (k *liveKey) increment(ctx context.Context) error {
 	return k.retry(ctx, func(b *henge.Bucket, o henge.WriteOptions) (henge.Receipt, error) {
 		return b.MergeWith(ctx, k.key, o, henge.Inc("count", 1))
 	})
+}
+
+// incrementAndReset is increment, except that every third call then sets the counter to what it has read before, with the
+// context of that read. That changes nothing if the reset is exact.
+func (k *liveKey) incrementAndReset(ctx context.Context) error {
+	if k.number%3 != 2 {
+		return k.increment(ctx)
+	}
+	read, err := k.cluster.bucket(k.bucket).Get(ctx, k.key, henge.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	var document struct{ Count int64 }
+	if err := json.Unmarshal(read.Latest(), &document); err != nil {
+		return err
+	}
+
+	incrementErr := k.increment(ctx)
+	k.number-- // the reset is no increment
+	return errors.Join(incrementErr, k.retry(ctx, func(b *henge.Bucket, o henge.WriteOptions) (henge.Receipt, error) {
+		o.Context = read.Context
+		return b.MergeWith(ctx, k.key, o, henge.Set("count", document.Count))
+	}))
 }
 
 // editCart adds a line, removes the one before, and counts the edit.

@@ -35,7 +35,7 @@ const (
 func TestSimulation_Rollouts(t *testing.T) {
 	events := []string{
 		keysTrimmed, countersFolded, diskRolledBack, clockWasWrong,
-		features.WroteWithOldContext, features.ContextMetTrim, features.ContextMetFold,
+		features.WroteWithOldContext, features.ContextMetTrim, features.ContextMetFold, features.ResetSent,
 	}
 	checkPreset(t, events, drawRolloutConfig)
 }

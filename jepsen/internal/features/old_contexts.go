@@ -112,11 +112,18 @@ func hasUnseenFold(o *causal.Object, others map[Node]*causal.Object) bool {
 // one after an unknown outcome, which ends the check of a document.
 func keepBasketBusy(c *session) {
 	key := c.newKey(SequencePrefix)
+	kinds := []string{"inc", "inc", "put back"}
 	for c.think(draw.Between(c.r, time.Microsecond, maxBusyInterval)) {
 		step := c.drawSession(c.r, c.feature, c.DrawNode(c.r), model.BasketBucket, key)
 		step.maxAttempts = maxUpdateAttempts
 		step.quorums = model.StrongQuorums
-		if !step.writeOnceRecovered("inc", "inc", "put back") {
+
+		// A counter is folded only if it lives through several restarts.
+		next := kinds
+		if c.r.IntN(busyWritesPerReset) == 0 {
+			next = []string{"reset"}
+		}
+		if !step.writeOnceRecovered(next...) {
 			key = c.newKey(SequencePrefix)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 type DocumentEdit struct {
 	Drops            []string // the prefixes of the paths to remove first
 	Sets, Increments map[string]int64
+	KeepsExpiry      bool // it is a delete that leaves a part of the document
 }
 
 func (e *DocumentEdit) applyTo(leaves map[string]int64) {
@@ -66,8 +67,13 @@ func (m *Model) checkSequentialDocuments(result *checker.Result) {
 func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 	leaves := make(map[string]int64)
 	var writes []*Operation
-	replayedAt := Never // from when an earlier write may have been applied again
+	var lastRead *Operation // from which a context comes
+	replayedAt := Never     // from when an earlier write may have been applied again
 	for i, o := range k.all {
+		if o.F == history.Get {
+			lastRead = o
+		}
+
 		switch {
 		case o.Ended >= replayedAt:
 			m.countExempt(result, revivedReplay, o)
@@ -78,7 +84,7 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 				return // later reads would only repeat the anomaly
 			}
 		case o.F == history.Get, !o.MayHaveEffect():
-		case !m.isSequential(o), o.HasContext && !k.all[i-1].isStrong: // a context comes from the read just before
+		case !m.isSequential(o), o.HasContext && !lastRead.isStrong:
 			result.Stats["sequences cut short"]++
 			for _, skipped := range k.all[i:] {
 				m.countExempt(result, m.whyNotSequential(k, o), skipped)
@@ -141,6 +147,9 @@ func (m *Model) checkSequentialRead(k *keyHistory, result *checker.Result, read 
 	}
 
 	last := writes[len(writes)-1]
+	if last.Edit.KeepsExpiry {
+		last = writes[len(writes)-2]
+	}
 	if earliest := last.Began + LongTTL - m.clockError(last.Began, last.Ended); read.Shown[0].Expires < earliest {
 		report(result, fmt.Sprintf("%v returned the expiry %v, although %v had renewed the document until %v", read, read.Shown[0].Expires, last, earliest), involved...)
 		return false
