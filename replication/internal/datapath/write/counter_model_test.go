@@ -148,6 +148,9 @@ func (w *counterWorld) write(n int, req *writeRequest, isRetry bool) bool {
 		return false
 	}
 	must.Do(w.t, err)
+	if !w.recordsResets && (next.HasRuns() || len(next.Resets) > 0 || next.Seen().HasCounters) {
+		w.t.Fatal("a write at format level 10 has used an encoding of level 11")
+	}
 	node.object = must.Get(causal.Decode(next.Append(nil)))(w.t)
 	return true
 }

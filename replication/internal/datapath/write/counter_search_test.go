@@ -125,6 +125,39 @@ func TestSearch_CountersBelowLevel11(t *testing.T) {
 	}
 }
 
+// A trim does not fold again while one replica lacks a reset of the last fold, even if the actor of that reset is writing.
+func TestCounters_TrimComparesResetsOfFold(t *testing.T) {
+	w := newCounterWorld(t, 2, true)
+	for i := range 3 {
+		w.increment(0)
+		w.restart(0)
+		if i == 1 {
+			w.read(0)
+		}
+	}
+	w.converge()
+	w.wait()
+	if !w.collect(gc.Fold, 2) {
+		t.Fatal("the counter was not folded")
+	}
+	w.increment(1)
+	w.converge()
+
+	replicasAgree := func() bool {
+		digestOf := func(n int) causal.Digest {
+			return w.nodes[n].object.DigestBefore(causal.StampOf(w.now.Add(-time.Minute)), nil, "", "")
+		}
+		return digestOf(0) == digestOf(1)
+	}
+	w.increment(1)
+	if !replicasAgree() {
+		t.Fatal("an increment has changed the digest")
+	}
+	if !w.reset(1, resetByDrop, w.held) || replicasAgree() {
+		t.Fatal("the reset has not changed the digest")
+	}
+}
+
 // counterWalk is a long random schedule on three replicas, with bursts that overflow the list of a counter.
 type counterWalk struct {
 	counterWorld
@@ -180,6 +213,8 @@ func (w *counterWalk) takeStep() (step string) {
 	case x < 41 && w.read(n):
 		w.reads = append(w.reads[max(0, len(w.reads)-2):], w.held)
 		return "read"
+	case x < 50 && !w.recordsResets:
+		return "nothing"
 	case x < 48:
 		return w.resetAtRandom(n)
 	case x < 50:
@@ -199,15 +234,24 @@ func (w *counterWalk) takeStep() (step string) {
 	return fmt.Sprint("task ", kind, " ", w.collect(kind, 1+peer))
 }
 
-// Counters are exact in long schedules too, in which they forget increments and are folded many times.
+// Counters are exact in long schedules too, in which they forget increments and are folded many times. Every third
+// counter begins at format level 10.
 func TestCounters_RandomSchedules(t *testing.T) {
 	const steps = 120
 	first := seeds.Next(t)
 	resets, rejected := 0, 0
 
 	for i := range uint64(seeds.Count(t, 300)) {
-		w := &counterWalk{counterWorld: newCounterWorld(t, 3, true), r: rand.New(rand.NewPCG(first+i, 0))}
-		for range steps {
+		w := &counterWalk{counterWorld: newCounterWorld(t, 3, i%3 > 0), r: rand.New(rand.NewPCG(first+i, 0))}
+		for step := range steps {
+			if step == steps/3 && !w.recordsResets {
+				w.converge()
+				w.wait()
+				w.reads = nil
+				w.held = nil
+				w.recordsResets = true
+			}
+
 			w.takeStep()
 			if cause := w.check(); cause != "" {
 				t.Fatalf("seed %d: %s:\n%s", first+i, cause, strings.Join(w.history, "\n"))
