@@ -158,6 +158,21 @@ func TestCounters_TrimComparesResetsOfFold(t *testing.T) {
 	}
 }
 
+// A reset succeeds for as long as the counter lists all increments since its read, and no longer.
+func TestCounters_OldContextIsRejected(t *testing.T) {
+	for increments, want := range map[int]bool{causal.MaxListedIncrements: true, causal.MaxListedIncrements + 1: false} {
+		w := newCounterWorld(t, 2, true)
+		w.increment(0)
+		w.read(0)
+		for range increments {
+			w.increment(0)
+		}
+		if isApplied := w.reset(0, resetByDrop, w.held); isApplied != want || w.check() != "" {
+			t.Errorf("after %d increments, the reset was applied: %v, want %v; %s", increments, isApplied, want, w.check())
+		}
+	}
+}
+
 // counterWalk is a long random schedule on three replicas, with bursts that overflow the list of a counter.
 type counterWalk struct {
 	counterWorld
