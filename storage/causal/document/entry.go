@@ -107,6 +107,9 @@ func (e *entry) decodeSum(b []byte) error {
 	if b == nil {
 		return fmt.Errorf("%w: truncated sum", ErrEntry)
 	}
+
+	const minOpSize = 9
+	e.ops = slices.Grow(e.ops, len(b)/minOpSize)
 	for len(b) > 0 {
 		var op counterOp
 		if len(b) <= len(op.id) {
