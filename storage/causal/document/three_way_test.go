@@ -415,3 +415,19 @@ func TestReplace_HistoryOfReplicaThatMissedPruning(t *testing.T) {
 		t.Errorf("the put gives %v, %v", next.fields(), err)
 	}
 }
+
+// GC keeps an origin in the version vector, so that a later read covers it although its actor has no entry any more.
+func TestOrigin_SurvivesPruning(t *testing.T) {
+	s := snapshot{actor: 1}.mustWrite(t, `{"set":{"a":"0","b":"0"}}`)
+	s.actor++
+	s = s.mustWrite(t, `rewrite {"a":"0","b":"0"}`)
+	if s.o = s.o.PruneContext(); s.o.IsPrunable() {
+		t.Error("the document is still prunable")
+	}
+
+	read := s.read()
+	s = s.mustWrite(t, `rewrite {"a":"0","b":"0"}`)
+	if next, err := s.write(`{"drop":["a"]}`, read); err != nil || next.fields()["a"] != nil {
+		t.Errorf("the drop gives %v, %v", next.fields(), err)
+	}
+}
