@@ -41,6 +41,10 @@ import (
 //     however early wrong clocks or a short grace period have let the key be collected. The same goes for a renewal that
 //     made a collected value expire, with its expiry in place of the copyStamp.
 //  3. The records were late. The reader is behind them, and so behind the watermark.
+//
+// The claim holds for an expiry log too, with the time for which a record is scheduled in place of the change's timestamp.
+// That is the later of the key's copyStamp and its expiry plus expiryRecordDelay, and Tx.logExpiry dates copies and notes
+// late records by it. The invariant covers the expiry without that delay, so case 2 adds the delay to the skew.
 type turnoverWatermark struct {
 	stamp          causal.Stamp
 	lastLateRecord causal.Stamp // at most stamp

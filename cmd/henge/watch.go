@@ -120,7 +120,7 @@ func (a *app) printChange(change request.Event, f *watchFlags) error {
 	case a.format == output.JSON:
 		return records.Encode(a.std.out, wire.ChangeOf(change, f.values))
 	case change.Reset && f.expiries:
-		a.notef("feed reset: some expiries are no longer retained, so scan the bucket to find the keys that remain")
+		a.notef("feed reset: the expiries that are still retained follow, but others may be missing, so scan the bucket to find the keys that remain")
 		return nil
 	case change.Current && f.expiries:
 		return nil

@@ -82,13 +82,14 @@ func (e *expiryConsumer) want(keys ...string) {
 	clear(e.received)
 }
 
-func (e *expiryConsumer) wantReset() {
+// wantReset is like want, but checks that the feed was reset once.
+func (e *expiryConsumer) wantReset(keys ...string) {
 	e.t.Helper()
 	if !slices.Equal(e.notices, []string{"reset", "current"}) {
 		e.t.Errorf("got the notices %q, want reset and current", e.notices)
 	}
 	e.notices = nil
-	clear(e.received)
+	e.want(keys...)
 }
 
 func putExpiring(t *testing.T, b *henge.Bucket, ttl time.Duration, keys ...string) {

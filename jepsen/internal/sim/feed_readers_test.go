@@ -24,20 +24,24 @@ type feedConsumer struct {
 	options      henge.ChangeOptions
 	inOrder      map[string]henge.Change // the last event of each key
 	byTime       map[string]henge.Change // the event with the latest At
+	expired      map[string]bool         // the keys with an expiry event, which a reset does not clear
 	wasReset     bool
 	reads        int
+	step         int // of its last read
+	resetStep    int // the value of step at its last reset
 }
 
 func newFeedConsumer(bucket string, o henge.ChangeOptions) *feedConsumer {
 	o.Values = !o.Expiries
 	o.Renewals = !o.Expiries && (bucket == "lww" || bucket == "lin")
-	return &feedConsumer{bucket: bucket, options: o, inOrder: map[string]henge.Change{}, byTime: map[string]henge.Change{}}
+	return &feedConsumer{bucket: bucket, options: o, inOrder: map[string]henge.Change{}, byTime: map[string]henge.Change{}, expired: map[string]bool{}}
 }
 
 func (c *feedConsumer) fork() *feedConsumer {
 	fork := *c
 	fork.inOrder = maps.Clone(c.inOrder)
 	fork.byTime = maps.Clone(c.byTime)
+	fork.expired = maps.Clone(c.expired)
 	return &fork
 }
 
@@ -46,8 +50,11 @@ func (c *feedConsumer) apply(e henge.Change) {
 	switch {
 	case e.Reset:
 		c.wasReset = true
+		c.resetStep = c.step
 		clear(c.inOrder)
 		clear(c.byTime)
+	case e.Expired:
+		c.expired[e.Key] = true
 	case e.Key != "":
 		c.inOrder[e.Key] = e
 		if !e.At.Before(c.byTime[e.Key].At) {
@@ -221,7 +228,10 @@ func (r *feedReaders) readStep(step int) {
 
 		var reads sync.WaitGroup
 		for _, c := range active {
-			reads.Go(func() { c.read(ctx, node, fmt.Sprint(step)+"m"[:side], 0) }) // the smaller side may lack a quorum
+			reads.Go(func() {
+				c.read(ctx, node, fmt.Sprint(step)+"m"[:side], 0) // the smaller side may lack a quorum
+				c.step = step
+			})
 		}
 		reads.Wait()
 	}
@@ -316,18 +326,39 @@ func (r *feedReaders) compare(reader, prefix string, want map[string]string, get
 
 func (r *feedReaders) checkConsumer(c *feedConsumer, want map[string]string) {
 	name := c.bucket + c.name
-	if !c.options.Expiries {
-		r.compare("wrong copy: consumer "+name, c.options.Prefix, want, func(key string) henge.Value { return c.byTime[key].Value })
-		r.compare("wrong order: consumer "+name, c.options.Prefix, want, func(key string) henge.Value { return c.inOrder[key].Value })
+	if c.options.Expiries {
+		r.checkExpiries(name, c, want)
 		return
+	}
+	r.compare("wrong copy: consumer "+name, c.options.Prefix, want, func(key string) henge.Value { return c.byTime[key].Value })
+	r.compare("wrong order: consumer "+name, c.options.Prefix, want, func(key string) henge.Value { return c.inOrder[key].Value })
+}
+
+// lastStepWith returns the last step that begins with one of the given events, or 0.
+func (s feedSchedule) lastStepWith(events ...string) (step int) {
+	for i, event := range s.events {
+		if slices.Contains(events, event) {
+			step = i + 1
+		}
+	}
+	return step
+}
+
+// checkExpiries checks that a consumer has each expiry event or a reset. Without an outage, and outside a linearizable
+// bucket, a reset excuses only the keys that may have been collected, and a rollout resets no consumer that has passed those.
+func (r *feedReaders) checkExpiries(name string, c *feedConsumer, want map[string]string) {
+	keepsRecords := c.bucket != "lin" && r.lastStepWith("cut", "off", "age", "recreate") == 0
+	collectionStep := r.lastStepWith("collect", "trim")
+	if keepsRecords && c.wasReset && c.resetStep >= collectionStep && r.lastStepWith("restart", "trim") == 0 {
+		r.t.Errorf("needless reset: consumer %s", name)
 	}
 
 	// A key has expired if its history is a put and then a short renewal, which the smaller side may have rejected.
 	for key, value := range want {
-		_, isReported := c.inOrder[key]
 		writes := strings.ReplaceAll(strings.ToUpper(key), "-", "")
 		hasExpired := writes == "PS" && key[0] == 'P' && value == "" && !slices.Contains(r.events, "recreate")
-		if hasExpired && !isReported && !c.wasReset && strings.HasPrefix(key, c.options.Prefix) {
+		isExcused := c.wasReset && (!keepsRecords || strings.Index(key, "S") < collectionStep)
+		if hasExpired && !c.expired[key] && !isExcused && strings.HasPrefix(key, c.options.Prefix) {
 			r.t.Errorf("missed expiry: consumer %s: key %s", name, key)
 		}
 	}

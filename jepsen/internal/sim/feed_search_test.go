@@ -76,11 +76,12 @@ func (s feedSchedule) allHistories(prefix string, writes int) (histories []strin
 
 // quickFeedSchedules has the shortest schedule for each fault that the search has found.
 var quickFeedSchedules = []string{
-	"3:nothing,one:*:lww",                           // copies with equal timestamps
-	"3:cut,heal,roll:-p--:lww",                      // a reader that starts during the outage
-	"6:cut,heal:*,Pd-x60:lww",                       // a zone is cut off: near caches, incremental backups and stale buffers
-	"5:cut,heal:PX-x30:lww,sib",                     // a reader that moves to the smaller side
-	"3:nothing,collect,one,one:PD---,PS---:lww,lin", // changes that no copy replaces
+	"3:nothing,one:*:lww",                            // copies with equal timestamps
+	"3:cut,heal,roll:-p--:lww",                       // a reader that starts during the outage
+	"6:cut,heal:*,Pd-x60:lww",                        // a zone is cut off: near caches, incremental backups and stale buffers
+	"5:cut,heal:PX-x30:lww,sib",                      // a reader that moves to the smaller side
+	"3:nothing,collect,one,one:PD---,PS---:lww,lin",  // changes that no copy replaces
+	"3:nothing,collect,nothing,roll:PD---,P--S-:lww", // expiry consumers that are behind during a rollout
 }
 
 // fullFeedSchedules combines each fault with each later change of the members. The watermark is shared by all keys, so any
@@ -117,6 +118,7 @@ func fullFeedSchedules(isDeeper bool) (schedules []string) {
 	} {
 		schedules = append(schedules, events+":*:"+allBuckets)
 	}
+	schedules = append(schedules, "3:nothing,collect,nothing,restart,roll:PD----,P--S--,P---S-:lww,lin") // expiry events after a reset
 	return append(schedules, "13:cut,heal,one:-p--,Pd--,PX--,PR-S:lww,doc")
 }
 

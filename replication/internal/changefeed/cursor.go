@@ -22,7 +22,7 @@ type cursor struct {
 	logNumber       uint64 // identifies the bucket's change log, which gets a new number each time it is enabled
 	positions       memberPositions
 	listing         bool   // the feed is still listing the bucket's existing keys, before it follows changes
-	after           string // where the listing of existing keys resumes; empty at its start
+	after           string // where the listing of existing keys resumes, empty at its start; or see Consumer.appendGap
 	renewals        bool   // the cursor was issued by a feed that includes TTL renewals
 	sawUnreplicated bool   // see Consumer.sawUnreplicated
 	expiries        bool   // the cursor was issued by a feed of expiry events
@@ -134,7 +134,6 @@ func parseCursor(text string) (*cursor, error) {
 		}
 	}
 
-	// Releases up to 0.12.0 end the cursor of an expiry feed with another kind of mark. Without it, a few events are repeated.
 	c.after = string(r.Rest())
 	r.Check(c.listing || c.expiries || c.after == "")
 	return c, r.Err()

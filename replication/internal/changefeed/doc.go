@@ -113,7 +113,8 @@
 // A bucket can have a second log on each node, whose records are dated shortly after the expiry of their keys
 // (storage/expiry_log.go), so that each becomes readable when it is due. A feed of expiry events reads those logs in
 // place of the change logs, with the same positions and resets, but never lists keys. It reports a key that has lost
-// its last value by expiry, and no key that was renewed or removed in time:
+// its last value by expiry, and no key that was renewed or removed in time. After a reset it continues with the records
+// that the logs still have (expiry_gap.go).
 //
 //  1. Every expiry has a record. A replica that stores an object whose values all expire writes the record in the same
 //     batch, dated no earlier than the write. That includes the objects that a rebalance copies, however old they are,

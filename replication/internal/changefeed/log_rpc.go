@@ -34,6 +34,8 @@ type logRequest struct {
 	WaitMillis int64        `json:"wait_ms,omitempty"` // how long to wait for a change (long polling)
 
 	Renewals bool `json:"renewals,omitempty"` // include TTL renewals
+
+	KnownGap causal.Stamp `json:"known_gap,omitempty"` // see storage.ChangesFrom; release 0.13.0 ignores it
 }
 
 // logResponse is a page of a member's change log. Its exported fields are the JSON header.
@@ -85,7 +87,7 @@ var errWriteInFlight = fmt.Errorf("%w: an earlier write is still in flight", req
 // requested, the caller takes an empty page as proof that there are no changes, so readLocalLog first waits for the
 // writes that began before the request.
 func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, error) {
-	from := storage.ChangesFrom{Bucket: req.Bucket, Number: req.LogNumber, At: req.At, Copies: min(req.Copies, req.At), Renewals: req.Renewals}
+	from := storage.ChangesFrom{Bucket: req.Bucket, Number: req.LogNumber, At: req.At, Copies: min(req.Copies, req.At), Renewals: req.Renewals, KnownGap: req.KnownGap}
 	receivedAt := f.opts.Store.Clock.Now()
 	wait := min(time.Duration(req.WaitMillis)*time.Millisecond, maxPollWait)
 	ctx, cancel := clock.WithTimeout(ctx, f.opts.Clock, cmp.Or(wait, maxPollWait))

@@ -153,9 +153,12 @@ type eventFilter func(*event, storage.Change) bool
 
 func anyEvent(*event, storage.Change) bool { return true }
 
-// readPage fetches a page of a member's log and reads the changed keys.
-func (s *stream) readPage(ctx context.Context, member ring.NodeID, from logPosition, wait time.Duration, canUse eventFilter) (*eventPage, logResponse, error) {
-	resp, err := s.feed.fetchLog(ctx, member, logRequest{Bucket: s.key.bucket, LogNumber: s.key.logNumber, At: from.at, Copies: from.copies, WaitMillis: wait.Milliseconds(), Renewals: s.key.renewals})
+// readPage fetches a page of a member's log and reads the changed keys. The log need not be complete before knownGap.
+func (s *stream) readPage(ctx context.Context, member ring.NodeID, from logPosition, knownGap causal.Stamp, wait time.Duration, canUse eventFilter) (*eventPage, logResponse, error) {
+	resp, err := s.feed.fetchLog(ctx, member, logRequest{
+		Bucket: s.key.bucket, LogNumber: s.key.logNumber, At: from.at, Copies: from.copies, KnownGap: knownGap,
+		WaitMillis: wait.Milliseconds(), Renewals: s.key.renewals,
+	})
 	if err != nil || resp.Truncated {
 		return nil, resp, err
 	}
@@ -307,7 +310,7 @@ func (t *logTailer) run() {
 			}
 		}
 
-		p, resp, err := t.stream.readPage(t.stream.ctx, t.node, from, wait, anyEvent)
+		p, resp, err := t.stream.readPage(t.stream.ctx, t.node, from, 0, wait, anyEvent)
 		delay := batchDelay
 		switch {
 		case err != nil:
