@@ -87,7 +87,7 @@ func (b *Bucket) isStrict() bool {
 // followChanges applies the change feed to the cache until the cache is closed.
 func (n *Near) followChanges() {
 	open := func() (request.Feed, error) {
-		feed, err := n.coord.Watch(n.name, ChangeOptions{})
+		feed, err := n.coord.Watch(n.name, ChangeOptions{NoRenewals: true}) // a renewal would only evict a valid entry
 		if err == nil {
 			n.near.Enable() // start caching, because the change feed reports all writes from now on
 		}

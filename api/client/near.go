@@ -79,7 +79,8 @@ func (n *Near) Get(ctx context.Context, key string, o request.ReadOptions) (requ
 
 // followChanges applies the change feed to the cache until the cache is closed or the feed fails permanently.
 func (n *Near) followChanges(ctx context.Context) {
-	f := &feedReader{b: n.Bucket, yield: func(change request.Event, _ error) bool {
+	opts := request.ChangeOptions{NoRenewals: true} // a renewal would only evict a valid entry
+	f := &feedReader{b: n.Bucket, opts: opts, yield: func(change request.Event, _ error) bool {
 		n.near.ApplyEvent(change)
 		return true
 	}, onConnected: func(live bool) {

@@ -25,7 +25,7 @@ type ScanOptions = request.ScanOptions
 type ScanPage = request.ScanPage
 
 // ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values,
-// Renewals, Expiries and Progress. See [request.ChangeOptions] for its fields.
+// NoRenewals, Renewals, Expiries and Progress. See [request.ChangeOptions] for its fields.
 type ChangeOptions = request.ChangeOptions
 
 // BatchOptions applies to every item of a batch. See [request.BatchOptions] for its fields.

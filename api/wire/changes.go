@@ -24,6 +24,11 @@ const ChangesPulse = 15 * time.Second
 // FeedProgress is the request header with which an NDJSON feed, given the value "true", includes EventCursor.
 const FeedProgress = "Feed-Progress"
 
+// ValueSlots is a parameter of NDJSON in the Accept header of a feed, with which a TTL renewal need not repeat its value.
+// If an event has a Change.Slot and a value, the client keeps that value in the slot until the response ends. An event with
+// a slot but no value has the value in that slot.
+const ValueSlots = "slots=true"
+
 // LastEventID is the header that a browser's EventSource sends to resume a feed.
 const LastEventID = "Last-Event-Id"
 
@@ -45,6 +50,7 @@ type Change struct {
 	Context  string    `json:"context,omitempty"`
 	*Sibling           // set if the key has exactly one value
 	Values   []Sibling `json:"values,omitempty"` // set if the key has siblings
+	Slot     int       `json:"slot,omitempty"`   // see ValueSlots
 	Cursor   string    `json:"cursor,omitempty"`
 	More     bool      `json:"more,omitempty"` // on the final line: more changes are available
 }

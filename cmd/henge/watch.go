@@ -20,6 +20,7 @@ type watchFlags struct {
 	since    string
 	prefix   string
 	values   bool
+	renewals bool
 	expiries bool
 	progress bool
 	limit    int
@@ -53,6 +54,7 @@ A script that stores these cursors should add --progress.`,
 	flags.StringVar(&f.since, "since", request.SinceNow, "starting point: now, start (all existing keys first), a time such as 2026-12-20T01:00:00Z, or a cursor")
 	flags.StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
 	flags.BoolVar(&f.values, "values", false, "also print the values")
+	flags.BoolVar(&f.renewals, "renewals", true, "also print TTL renewals; unless the flag is given, a cursor continues as its feed did")
 	flags.BoolVar(&f.expiries, "expiries", false, "print the keys that expire instead of those that change")
 	flags.BoolVar(&f.progress, "progress", false, "with --output json, also print a recent cursor while nothing changes")
 	flags.IntVar(&f.limit, "limit", 0, "stop after this many changes; 0 means no limit")
@@ -75,6 +77,9 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 	printed := 0
 	cursor := ""
 	options := request.ChangeOptions{Since: f.since, Prefix: f.prefix, Values: f.values, Expiries: f.expiries, Progress: true}
+	if cmd.Flags().Changed("renewals") {
+		options.Renewals, options.NoRenewals = f.renewals, !f.renewals
+	}
 	for change, err := range c.Bucket(bucket).Changes(cmd.Context(), options) {
 		interrupted := err != nil && errors.Is(context.Cause(cmd.Context()), exit.ErrInterrupted)
 		if interrupted && cursor != "" {

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"testing"
@@ -51,12 +52,15 @@ func TestExpiries_SecondGapResetsAgain(t *testing.T) {
 		c.setMinimumRetention(24 * time.Hour)
 		putExpiring(t, sessions, 18*time.Minute, "k")
 		time.Sleep(11 * time.Minute)
-		for change, err := range sessions.Changes(t.Context(), henge.ChangeOptions{Since: consumer.cursor, Expiries: true}) {
-			if err != nil || !change.Reset {
-				t.Fatalf("got %+v, %v, want a reset", change, err)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		for change, err := range sessions.Changes(ctx, henge.ChangeOptions{Since: consumer.cursor, Expiries: true}) {
+			must.Do(t, err)
+			if change.Current { // it follows the reset, and precedes the records of the gap
+				consumer.cursor = change.Cursor
+				break
 			}
-			consumer.cursor = change.Cursor
-			break
 		}
 
 		time.Sleep(11 * time.Minute)

@@ -21,7 +21,7 @@ func (c *Cache) Follow(ctx context.Context, b kv.ExtendedBucket) error {
 	c.apply(client.Change{Reset: true})
 	defer c.apply(client.Change{Reset: true}) // without the feed, the values would go stale
 
-	for change, err := range b.Changes(ctx, client.ChangeOptions{Since: client.SinceStart, Values: true, Renewals: true}) {
+	for change, err := range b.Changes(ctx, client.ChangeOptions{Since: client.SinceStart, Values: true}) {
 		if err != nil {
 			return err
 		}

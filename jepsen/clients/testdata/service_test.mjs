@@ -91,11 +91,15 @@ test('a lock does not wait after a mistake', async ({ name }) => {
 })
 
 test('a feed has renewals and ends at close', { timeout: 60_000 }, async ({ name }) => {
-  await sessions.put(name, 1, { ttl: '1h' })
+  const value = 'long enough for a slot '.repeat(10)
+  await sessions.put(name, value, { ttl: '1h' })
   const unstarted = sessions.changes()
-  for await (const { event, entry } of sessions.changes('start', { prefix: name, renewals: true })) {
-    if (event === 'current') await sessions.renew(name, 'none')
-    if (entry && !entry.siblings[0].expiresAt) setTimeout(() => client.close())
+  const expiries = new Set()
+  for await (const { event, entry } of sessions.changes('start', { prefix: name })) {
+    if (event === 'current') await sessions.renew(name, '2h')
+    if (!entry) continue
+    assert.equal(entry.value, value)
+    if (expiries.add(entry.siblings[0].expiresAt).size === 2) setTimeout(() => client.close())
   }
   assert.equal((await unstarted.next()).done, true)
 })

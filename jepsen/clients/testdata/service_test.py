@@ -128,14 +128,17 @@ class ServiceTest(unittest.TestCase):
         self.assertRaises(HengeError, nowhere.lock("name").__enter__)
 
     def test_feed_has_renewals_and_ends_at_close(self) -> None:
-        self.sessions.put(self.id(), 1, ttl="1h")
+        value = "long enough for a slot " * 10
+        self.sessions.put(self.id(), value, ttl="1h")
+        expiry = self.sessions.get(self.id()).siblings[0].expires_at
         unstarted = self.sessions.changes()
-        feed = self.sessions.changes("start", prefix=self.id(), renewals=True)
+        feed = self.sessions.changes("start", prefix=self.id())
         next(change for change in feed if change.event == "current")
 
-        self.sessions.renew(self.id(), "none")
-        renewals = (change for change in feed if change.entry and not change.entry.siblings[0].expires_at)
-        self.threads.submit(next, renewals).result(HANG_TIMEOUT)
+        self.sessions.renew(self.id(), "2h")
+        entries = (change.entry for change in feed if change.entry)
+        renewals = (entry for entry in entries if entry.siblings[0].expires_at != expiry)
+        self.assertEqual(self.threads.submit(next, renewals).result(HANG_TIMEOUT).value, value)
 
         follower = self.threads.submit(lambda: list(feed))
         self.client.close()

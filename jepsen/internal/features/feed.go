@@ -58,7 +58,7 @@ func followFeeds(w *Workload, r *rand.Rand) {
 
 // follow applies the events of a random node's feed until it ends.
 func (c *consumer) follow(ctx context.Context, options henge.ChangeOptions) error {
-	options.Since, options.Values, options.Renewals = c.cursor, true, c.renewals
+	options.Since, options.Values, options.NoRenewals = c.cursor, true, !c.renewals
 	c.node = c.DrawNode(c.r)
 
 	o := c.start(history.Admin, "")

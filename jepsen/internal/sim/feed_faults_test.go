@@ -114,7 +114,7 @@ func TestFeed_LargeValueFromStaleReplica(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		consumer := newFeedConsumer("lww", henge.ChangeOptions{Since: cursor})
-		consumer.options.Renewals = false
+		consumer.options.NoRenewals = true
 		for e, err := range c.node().Bucket("lww").Changes(ctx, consumer.options) {
 			if ctx.Err() != nil {
 				break
@@ -141,7 +141,7 @@ func TestFeed_StaleSourceIsReplaced(t *testing.T) {
 			withFeedCluster(t, "3:one:-:lww", func(t *testing.T, c *feedCluster) {
 				c.set(func(s *henge.Settings) { s.R = r })
 				consumer := newFeedConsumer("lww", henge.ChangeOptions{Since: henge.SinceStart})
-				consumer.options.Renewals = false // such a feed always reads a majority
+				consumer.options.NoRenewals = true // a feed with them always reads a majority
 				consumer.read(t.Context(), c.node(), "start", 0)
 				c.write("lww", "k", 'P')
 				time.Sleep(time.Second)
@@ -207,8 +207,8 @@ func (c *feedCluster) follow(node *henge.Node, bucket string, o henge.ChangeOpti
 	}
 }
 
-// A graceful restart of a node adds no events: a renewal has none, and a put has one. Only a feed without
-// values repeats a put when the node has caught up on it.
+// A graceful restart of a node adds no events: an omitted renewal has none, and a put has one. Only a feed
+// without values repeats a put when the node has caught up on it.
 func TestFeed_RestartAddsNoEvents(t *testing.T) {
 	withFeedCluster(t, "3:nothing:-:lww", func(t *testing.T, c *feedCluster) {
 		const count = 50
@@ -221,9 +221,9 @@ func TestFeed_RestartAddsNoEvents(t *testing.T) {
 			stop func() (int, int)
 			want int
 		}{
-			"renewals":                {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "renewed", Values: true}), 0},
+			"renewals":                {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "renewed", Values: true, NoRenewals: true}), 0},
 			"puts":                    {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "put", Values: true}), count},
-			"renewals without values": {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "renewed"}), 0},
+			"renewals without values": {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "renewed", NoRenewals: true}), 0},
 			"puts without values":     {c.follow(c.node(), "lww", henge.ChangeOptions{Prefix: "put"}), 2 * count},
 		}
 		must.Do(t, c.lab.Node("n1").Process().Close())

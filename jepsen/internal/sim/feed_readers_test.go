@@ -33,7 +33,6 @@ type feedConsumer struct {
 
 func newFeedConsumer(bucket string, o henge.ChangeOptions) *feedConsumer {
 	o.Values = !o.Expiries
-	o.Renewals = !o.Expiries && (bucket == "lww" || bucket == "lin")
 	return &feedConsumer{bucket: bucket, options: o, inOrder: map[string]henge.Change{}, byTime: map[string]henge.Change{}, expired: map[string]bool{}}
 }
 

@@ -104,8 +104,8 @@
 //
 // # Renewals
 //
-// The logs include TTL renewals, which only consumers that opt in read. A renewal keeps the value's dot, so these feeds
-// also deduplicate by causal.Revision, which covers the expiry. Rather than miss a renewal, they reset, that is, list
+// The logs include TTL renewals, which a feed reads by default (includesRenewals). A renewal keeps the value's dot, so such
+// feeds also deduplicate by causal.Revision, which covers the expiry. Rather than miss a renewal, they reset, that is, list
 // all keys again: a flag marks their cursors, and each member rejects a position from before it began to log renewals.
 //
 // # Expiry events

@@ -174,14 +174,15 @@ class Bucket:
         since: str = "now",
         *,
         prefix: Key | None = None,
-        renewals: bool = False,
+        renewals: bool | None = None,
         expiries: bool = False,
         progress: bool = False,
     ) -> Generator[Change, None, None]:
         """Follow the change feed from "now", "start" or a cursor, until Client.close. Events can be repeated.
 
-        Once connected, the feed reconnects to any node for as long as its errors are retryable. With `renewals`, a new
-        TTL is a change too. With `expiries`, the feed reports the keys that expire instead of those that are written.
+        Once connected, the feed reconnects to any node for as long as its errors are retryable. A new TTL is a change
+        too, unless `renewals` is False or the cursor is from such a feed; with True, that cursor causes a "reset".
+        With `expiries`, the feed reports the keys that expire instead of those that are written.
         With `progress`, an idle feed yields "cursor" events, so that a stored cursor does not become too old.
         """
         return iterate(self._requests.changes(since, prefix, renewals=renewals, expiries=expiries, progress=progress))

@@ -184,7 +184,7 @@ class Bucket:
         since: str = "now",
         *,
         prefix: Key | None = None,
-        renewals: bool = False,
+        renewals: bool | None = None,
         expiries: bool = False,
         progress: bool = False,
     ) -> AsyncGenerator[Change, None]:
