@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/hengedb/henge/internal/claimstate"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -22,24 +23,32 @@ const maxConcurrentRepairs = 32
 // record can take them. If another record has one of them too, it claims the others and returns [ErrTaken]. Change or
 // delete one of the two records, and then repair the remaining one again, because the value may be left without a claim.
 func (u Unique[T]) Repair(ctx context.Context, key string) error {
+	taken, err := u.repairValues(ctx, key)
+	switch {
+	case err != nil || len(taken) == 0:
+		return err
+	case u.More == nil:
+		return ErrTaken // programs for release 0.9.0 may compare it with ==
+	}
+	return &TakenError{Value: taken[0]}
+}
+
+// repairValues claims the values of a record, and returns those that another record has.
+func (u Unique[T]) repairValues(ctx context.Context, key string) (taken []string, err error) {
 	entry, err := u.Read(ctx, key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	var taken error
 	for _, value := range u.valuesOf(entry.Value).all {
 		switch err := u.repairClaim(ctx, key, value); {
 		case errors.Is(err, ErrTaken):
-			taken = cmp.Or(taken, err)
+			taken = append(taken, value)
 		case err != nil:
-			return err
+			return nil, err
 		}
 	}
-	if taken != nil && u.More == nil {
-		return ErrTaken // programs for release 0.9.0 may compare it with ==
-	}
-	return taken
+	return taken, nil
 }
 
 // repairClaim claims a value that the record had when it was read.
@@ -64,7 +73,8 @@ func (u Unique[T]) repairClaim(ctx context.Context, key, value string) error {
 }
 
 // RepairAll scans the records, and calls [Unique.Repair] for those that lack a claim. It returns the sorted keys of the
-// records with a value that another record has claimed. Resolve those, and call it again until it returns none.
+// records with a value that another record has claimed. Resolve those, and call it again until it returns none. Until then,
+// no record can take one of those values, of which up to 1,000 are remembered.
 //
 // Other callers may keep writing, but can take a value until its record is repaired, which makes that record a duplicate.
 // If records cannot be decoded, RepairAll repairs the others and returns the first such error. It is safe to repeat.
@@ -72,14 +82,49 @@ func (u Unique[T]) repairClaim(ctx context.Context, key, value string) error {
 // RepairAll then deletes the claims of values that no record has, such as those of expired records, unless its token may
 // not list Claims. It judges that by its own Value and More, which must therefore be those of every writer.
 func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err error) {
-	var mu sync.Mutex // guards duplicates
+	before, err := claimstate.Edit(ctx, u.Claims, u.beginRepair)
+	if err != nil {
+		return nil, err
+	}
+	result, err := u.repairRecords(ctx, request.ScanOptions{AnyOrder: true})
+	if err != nil {
+		return result.duplicates, err
+	}
+
+	// Spare the other callers their repair, unless an import or a restore has overlapped this one.
+	shared := limitShared(result.shared)
+	_, err = claimstate.Edit(ctx, u.Claims, func(state *claimstate.State) bool {
+		isRecorded := state.IsRepaired && slices.Equal(state.Shared, shared)
+		if before.Run == "" || state.Run != before.Run || isRecorded {
+			return false
+		}
+		*state = claimstate.State{Records: state.Records, Run: state.Run, IsRepaired: true, Shared: shared}
+		return true
+	})
+	if err == nil {
+		err = u.releaseUnused(ctx)
+	}
+	return result.duplicates, cmp.Or(err, result.decodeErr)
+}
+
+// repairResult is what repairRecords has found.
+type repairResult struct {
+	duplicates []string // the sorted keys of the records with a value that another has claimed
+	shared     []string // the claim keys of those values
+	decodeErr  error    // of the first record that cannot be decoded
+}
+
+// repairRecords claims the unclaimed values of the records that a scan lists.
+func (u Unique[T]) repairRecords(ctx context.Context, o request.ScanOptions) (repairResult, error) {
+	var result repairResult
+	var mu sync.Mutex // guards duplicates and shared
 	repairs, repairCtx := errgroup.WithContext(ctx)
 	repairs.SetLimit(maxConcurrentRepairs)
 
-	var decodeErr, scanErr error
-	for entry, err := range u.Scan(repairCtx, request.ScanOptions{AnyOrder: true}) {
+	var scanErr error
+	for entry, err := range u.Scan(repairCtx, o) {
 		if err != nil && entry.Key != "" {
-			decodeErr = cmp.Or(decodeErr, err)
+			result.decodeErr = cmp.Or(result.decodeErr, err)
 			continue
 		}
 		if err != nil {
@@ -88,37 +133,39 @@ func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err erro
 		}
 
 		repairs.Go(func() error {
-			switch err := u.repairIfUnclaimed(repairCtx, entry); {
-			case errors.Is(err, ErrTaken):
-				mu.Lock()
-				defer mu.Unlock()
-				duplicates = append(duplicates, entry.Key)
-			case err != nil && !request.IsAbsent(err):
+			taken, err := u.repairIfUnclaimed(repairCtx, entry)
+			if err != nil && !request.IsAbsent(err) {
 				return fmt.Errorf("repair %q: %w", entry.Key, err)
+			}
+
+			mu.Lock()
+			defer mu.Unlock()
+			if len(taken) > 0 {
+				result.duplicates = append(result.duplicates, entry.Key)
+			}
+			for _, value := range taken {
+				result.shared = append(result.shared, claimKey(value))
 			}
 			return nil
 		})
 	}
 
-	err = cmp.Or(repairs.Wait(), scanErr)
-	if err == nil {
-		err = u.releaseUnused(ctx)
-	}
-	slices.Sort(duplicates)
-	return duplicates, cmp.Or(err, decodeErr)
+	err := cmp.Or(repairs.Wait(), scanErr)
+	slices.Sort(result.duplicates)
+	return result, err
 }
 
-func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) error {
+func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) (taken []string, err error) {
 	for _, value := range u.valuesOf(entry.Value).all {
 		claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})
 		if err != nil && !request.IsAbsent(err) {
-			return err
+			return nil, err
 		}
 		if string(claim.Latest()) != entry.Key {
-			return u.Repair(ctx, entry.Key)
+			return u.repairValues(ctx, entry.Key)
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // releaseUnused scans the claims, and deletes those that no record needs.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/claimstate"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -23,9 +24,11 @@ func expireRecord(t *testing.T, accounts kv.Unique[account], key string) {
 func wantClaims(t *testing.T, accounts kv.Unique[account], want int) {
 	t.Helper()
 	got := 0
-	for _, err := range accounts.Claims.Scan(t.Context(), henge.ScanOptions{}) {
+	for entry, err := range accounts.Claims.Scan(t.Context(), henge.ScanOptions{}) {
 		must.Do(t, err)
-		got++
+		if entry.Key != claimstate.Key {
+			got++
+		}
 	}
 	if got != want {
 		t.Errorf("the bucket of claims has %d keys, want %d", got, want)

@@ -59,8 +59,24 @@ func withAccounts(t *testing.T, f func(t *testing.T, accounts kv.Unique[account]
 	synctest.Test(t, func(t *testing.T) {
 		node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
 		defer func() { must.Do(t, node.Close()) }()
-		f(t, must.Get(kv.OpenUnique(t.Context(), node, "accounts", "emails", emailOf))(t))
+		f(t, openRepaired(t, node))
 	})
+}
+
+// openRepaired opens the accounts, and repairs them so that the first call sends no more requests than the later ones.
+func openRepaired[B kv.Bucket](t *testing.T, store kv.BucketOpener[B]) kv.Unique[account] {
+	t.Helper()
+	accounts := must.Get(kv.OpenUnique(t.Context(), store, "accounts", "emails", emailOf))(t)
+	must.Get(accounts.RepairAll(t.Context()))(t)
+	return accounts
+}
+
+func wantNoKeys(t *testing.T, accounts kv.Unique[account]) {
+	t.Helper()
+	for entry, err := range accounts.Records.Scan(t.Context(), henge.ScanOptions{}) {
+		t.Errorf("record %q remains; error: %v", entry.Key, err)
+	}
+	wantClaims(t, accounts, 0)
 }
 
 // A value is free once its record has changed or was deleted, and completed calls leave no other keys behind.
@@ -92,11 +108,7 @@ func TestUnique_LifeCycleOverHTTP(t *testing.T) {
 		must.Do(t, accounts.Update(ctx, key, setEmail("")))
 	}
 	must.Do(t, errors.Join(accounts.Delete(ctx, "a"), accounts.Delete(ctx, "b")))
-	for _, b := range []kv.Bucket{accounts.Records, accounts.Claims} {
-		for entry, err := range b.Scan(ctx, henge.ScanOptions{}) {
-			t.Errorf("key %q remains; error: %v", entry.Key, err)
-		}
-	}
+	wantNoKeys(t, accounts)
 
 	must.Get(c.OpenBucket(ctx, "plain", henge.BucketSettings{}))(t)
 	for claims, want := range map[string]error{"plain": henge.ErrBucketExists, "accounts": henge.ErrBadParam} {
@@ -204,7 +216,7 @@ func TestUnique_Interleavings(t *testing.T) {
 	} {
 		t.Run(race.name, func(t *testing.T) {
 			withAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
-				const firstRequests, secondRequests = 8, 15
+				const firstRequests, secondRequests = 10, 17
 				for first := range firstRequests {
 					for second := range secondRequests {
 						race.run(t, accounts, first, second)

@@ -100,11 +100,7 @@ func TestUnique_SeveralValues(t *testing.T) {
 		must.Do(t, accounts.Create(ctx, "c", accountWith("", names...)))
 
 		must.Do(t, errors.Join(accounts.Delete(ctx, "a"), accounts.Delete(ctx, "b"), accounts.Delete(ctx, "c")))
-		for _, b := range []kv.Bucket{accounts.Records, accounts.Claims} {
-			for entry, err := range b.Scan(ctx, henge.ScanOptions{}) {
-				t.Errorf("key %q remains; error: %v", entry.Key, err)
-			}
-		}
+		wantNoKeys(t, accounts)
 	})
 }
 
@@ -135,7 +131,7 @@ func runAccountStep(t *testing.T, accounts kv.Unique[account], step, suffix stri
 		err = releasedUnique[account](accounts).Update(t.Context(), key, replaceWith(record))
 	case "crash": // after the intent
 		var caller sync.WaitGroup
-		caller.Go(func() { t.Error(beforeRequest(accounts, 1, runtime.Goexit).Create(t.Context(), key, record)) })
+		caller.Go(func() { t.Error(beforeRequest(accounts, 2, runtime.Goexit).Create(t.Context(), key, record)) })
 		caller.Wait()
 	}
 	if err != nil && !errors.Is(err, kv.ErrTaken) && !errors.Is(err, henge.ErrPrecondition) {
@@ -261,12 +257,12 @@ func TestUnique_BurstOnOneKey(t *testing.T) {
 	})
 }
 
-// A creation takes two requests and one per value, embedded and over HTTP.
+// A creation takes two requests, one per value, and one for the state of the claims if it has a value, embedded and over HTTP.
 func TestUnique_CreateRequests(t *testing.T) {
 	node, c := startNodeAndClient(t)
 	for via, accounts := range map[string]kv.Unique[account]{
-		"node":   must.Get(kv.OpenUnique(t.Context(), node, "accounts", "emails", emailOf))(t),
-		"client": must.Get(kv.OpenUnique(t.Context(), c, "accounts", "emails", emailOf))(t),
+		"node":   openRepaired(t, node),
+		"client": openRepaired(t, c),
 	} {
 		accounts.Records = withLongTimeout(accounts.Records)
 		accounts.Claims = withLongTimeout(accounts.Claims)
@@ -274,7 +270,7 @@ func TestUnique_CreateRequests(t *testing.T) {
 		for values, record := range []account{{}, accountWith(via), accountWith(via+"@", via+"-name")} {
 			requests := 0
 			must.Do(t, beforeRequests(accounts, func() { requests++ }).Create(t.Context(), fmt.Sprint(via, values), record))
-			if requests != 2+values {
+			if requests != 2+values+min(values, 1) {
 				t.Errorf("%s: a record with %d values took %d requests", via, values, requests)
 			}
 		}
@@ -289,11 +285,11 @@ func TestUnique_CreateWithDefaultTTL(t *testing.T) {
 		for _, name := range []string{"accounts", "emails"} {
 			must.Get(node.OpenBucket(t.Context(), name, henge.BucketSettings{Linearizable: true, TTL: 6 * time.Second}))(t)
 		}
-		accounts := must.Get(kv.OpenUnique(t.Context(), node, "accounts", "emails", emailOf))(t)
+		accounts := openRepaired(t, node)
 
 		for pause, want := range map[time.Duration]time.Duration{4 * time.Second: 2 * time.Second, 7 * time.Second: 6 * time.Second} {
 			key := pause.String()
-			must.Do(t, beforeRequest(accounts, 2, func() { time.Sleep(pause) }).Create(t.Context(), key, accountWith(key)))
+			must.Do(t, beforeRequest(accounts, 3, func() { time.Sleep(pause) }).Create(t.Context(), key, accountWith(key)))
 			record := must.Get(accounts.Records.Get(t.Context(), key, henge.ReadOptions{}))(t).Siblings[0]
 			claim := must.Get(accounts.Claims.Get(t.Context(), claimKey(key), henge.ReadOptions{}))(t).Siblings[0]
 			if ttl := time.Until(record.Expires).Round(time.Second); ttl != want || !claim.Expires.IsZero() {

@@ -185,7 +185,9 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		counter.Go(func() { in.countRecords(cmd.Context(), f.input) })
 	}
 
-	err = records.Import(cmd.Context(), dec, bucket, tally, opts)
+	err = withClaimsHeld(cmd.Context(), &f.bucketTarget, tally, report, func() error {
+		return records.Import(cmd.Context(), dec, bucket, tally, opts)
+	})
 	counter.Wait()
 	display.finish()
 	if errors.Is(err, records.ErrExportLine) {

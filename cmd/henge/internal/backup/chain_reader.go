@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/claimstate"
 )
 
 // digest is a truncated SHA-256 hash, which represents a key or record in memory.
@@ -95,6 +96,8 @@ func (r *chainReader) Next() (records.Record, error) {
 			r.index++
 		case err != nil:
 			return records.Record{}, fmt.Errorf("read %s: %w", r.chain[r.index].Name, err)
+		case record.Key == claimstate.Key: // it describes the buckets that were backed up, not the restored ones
+			r.skipped.Add(1)
 		case (r.withDeletes || !record.Deleted) && strings.HasPrefix(record.Key, r.prefix) && r.isNewest(record.Key):
 			return record, nil
 		default:

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/claimstate"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -74,6 +75,8 @@ func (c *comparison) checkAll(ctx context.Context) error {
 		}
 		unmatched[digestOf(entry.Key)] = contentDigest(line.String())
 	}
+
+	delete(unmatched, digestOf(claimstate.Key)) // it is never restored
 
 	err := c.backup.forEach(func(record records.Record) error {
 		key := digestOf(record.Key)

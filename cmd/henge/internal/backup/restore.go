@@ -151,12 +151,17 @@ func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) erro
 	// Create all buckets before filling any, to shorten the window in which a running application's put could
 	// auto-create one with default settings.
 	plans = slices.DeleteFunc(plans, func(p *bucketRestore) bool { return r.recordFailure(p.Bucket, r.prepareBucket(ctx, p)) })
+	release, err := r.holdClaims(ctx, plans)
+	if err != nil {
+		return exit.With(exit.Incomplete, err)
+	}
 	for _, p := range plans {
 		if ctx.Err() == nil {
 			r.recordFailure(p.Bucket, r.restoreKeys(ctx, p))
 			r.reportIndexWarnings(ctx, p)
 		}
 	}
+	r.failures = append(r.failures, release())
 	if ctx.Err() != nil {
 		return exit.With(exit.Interrupted, errors.New("interrupted; run it again to complete the restore"))
 	}

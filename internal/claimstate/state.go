@@ -1,0 +1,90 @@
+// Package claimstate tells kv.Unique whether every record has its claims, which an import or a restore does not write.
+//
+// A bucket of claims has one linearizable key with a State. Unique claims a value only after it has read a state that is
+// repaired, and otherwise first repairs the records. An import or a restore calls Hold:
+//
+//	absent ──Unique──▶ repairing ──last page──▶ repaired
+//	  ▲                    │                       │
+//	  └─release or TTL── held ◀────────Hold────────┘
+//
+// Invariant: if the state is repaired, its repair began after every import and restore of its buckets had ended. Hold
+// erases State.Run, a repair makes progress only under the Run with which it began, and no new Run begins while the state is
+// held. A holder that is killed leaves a state that expires, and no import or restore writes Key, so a copy of a state
+// never counts. The exception is a state that is created during the import, until the holder's next round.
+package claimstate
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+)
+
+// Key is the key of the State in a bucket of claims. The keys of claims have another length.
+const Key = "henge-unique-claims-state"
+
+// State is the value of Key. The zero value stands for an absent key.
+type State struct {
+	Records string   `json:"records,omitempty"` // the bucket of the records; if empty, it may be any linearizable one
+	Holders []string `json:"holders,omitempty"` // the imports and restores in progress
+
+	Run        string `json:"run,omitempty"`      // identifies the repair
+	Repairer   string `json:"repairer,omitempty"` // the call that has last taken over the repair
+	Cursor     string `json:"cursor,omitempty"`   // where its scan of the records resumes
+	IsRepaired bool   `json:"repaired,omitempty"`
+	// Shared has the claim keys of the values that the repair has found in several records. Such a value is not free when
+	// the owner of its claim gives it up.
+	Shared []string `json:"shared,omitempty"`
+
+	Modified time.Time `json:"-"`
+}
+
+// Bucket is a bucket that may have a State.
+type Bucket interface {
+	Get(ctx context.Context, key string, o request.ReadOptions) (request.Value, error)
+	UpdateWith(ctx context.Context, key string, merge func([]request.Sibling) (request.Merged, error)) (request.Receipt, error)
+}
+
+// Read returns the state of a bucket.
+func Read(ctx context.Context, b Bucket) (State, error) {
+	value, err := b.Get(ctx, Key, request.ReadOptions{})
+	if err != nil && !request.IsAbsent(err) {
+		return State{}, fmt.Errorf("read the state of the claims: %w", err)
+	}
+	return decode(value.Siblings), nil
+}
+
+// decode returns the zero State for a value that is none, which errs towards a repair.
+func decode(siblings []request.Sibling) State {
+	var state State
+	if len(siblings) != 1 || json.Unmarshal(siblings[0].Data, &state) != nil {
+		return State{}
+	}
+	state.Modified = siblings[0].Modified
+	return state
+}
+
+// Edit changes the state of a bucket atomically, and returns the result. edit reports whether it has changed its argument.
+func Edit(ctx context.Context, b Bucket, edit func(*State) bool) (state State, err error) {
+	_, err = b.UpdateWith(ctx, Key, func(siblings []request.Sibling) (request.Merged, error) {
+		state = decode(siblings)
+		if !edit(&state) {
+			return request.Merged{}, request.ErrUnchanged
+		}
+
+		ttl := request.NoTTL
+		if len(state.Holders) > 0 {
+			ttl = holdTTL
+		} else if state.Run == "" {
+			return request.Merged{}, request.ErrDelete
+		}
+		data, err := json.Marshal(state)
+		return request.Merged{Data: data, ContentType: "application/json", TTL: ttl}, err
+	})
+	if err != nil {
+		return State{}, fmt.Errorf("update the state of the claims: %w", err)
+	}
+	return state, nil
+}
