@@ -171,10 +171,12 @@ type Query = request.Query
 //	    // UntilNow ends the feed once it has caught up, with a final Event that has Current set. If too few nodes respond
 //	    // to establish that it has caught up, or to read a changed key from a majority, the feed waits for them.
 //	    UntilNow bool
-//	    // Renewals adds an event each time that a value's TTL is renewed. Such an event has the new expiry but the
-//	    // timestamp (Event.At) of the original write, so among events with equal timestamps the last to arrive is current.
-//	    // If the feed may have missed a renewal, for example because its cursor came from a feed without this option, it
-//	    // begins with a Reset event.
+//	    // NoRenewals omits the event that a feed otherwise has each time that a value's TTL is renewed. Such an event has
+//	    // the new expiry but the timestamp (Event.At) of the original write, so among events with equal timestamps the last
+//	    // to arrive is current. A feed that resumes from a cursor omits renewals if the cursor's feed did.
+//	    NoRenewals bool
+//	    // Renewals includes renewals even if Since is the cursor of a feed without them. The feed then begins with a Reset
+//	    // event, because it may have missed one.
 //	    Renewals bool
 //	    // Expiries selects the bucket's second feed, which has an Event with Expired set for each key that expires, and no
 //	    // other changes. It requires the bucket setting Expiries, and cannot be combined with Renewals or SinceStart. After a
