@@ -145,8 +145,9 @@ func updateBusyKey(ctx context.Context, a arguments) error {
 }
 
 func createUnique(ctx context.Context, a arguments) error {
-	records := kv.Unique[counter]{Records: a.bucket, Claims: a.claims, Value: func(c counter) string { return fmt.Sprint(c.N) }}
-	return records.Create(ctx, a.newKey(), counter{a.n})
+	type user struct{ Login string } // the bucket's other values have none, so they get no claims
+	records := kv.Unique[user]{Records: a.bucket, Claims: a.claims, Value: func(u user) string { return u.Login }}
+	return records.Create(ctx, a.newKey(), user{fmt.Sprint(a.n)})
 }
 
 func holdFreeLock(ctx context.Context, a arguments) error {
