@@ -130,7 +130,7 @@ class ServiceTest(unittest.TestCase):
     def test_feed_has_renewals_and_ends_at_close(self) -> None:
         value = "long enough for a slot " * 10
         self.sessions.put(self.id(), value, ttl="1h")
-        expiry = self.sessions.get(self.id()).siblings[0].expires_at
+        expiry = self.sessions.read(self.id()).siblings[0].expires_at
         unstarted = self.sessions.changes()
         feed = self.sessions.changes("start", prefix=self.id())
         next(change for change in feed if change.event == "current")
