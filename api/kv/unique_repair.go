@@ -58,6 +58,11 @@ func (u Unique[T]) repairClaim(ctx context.Context, key, value string) error {
 		if errors.Is(claimErr, request.ErrPrecondition) {
 			continue
 		}
+
+		// An owner that cannot be decoded may have the value. An error would keep the repair, and so every other value, waiting.
+		if errors.Is(claimErr, errUndecodable) {
+			claimErr = &TakenError{Value: value}
+		}
 		if !errors.Is(claimErr, ErrTaken) {
 			return claimErr
 		}

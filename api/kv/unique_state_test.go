@@ -198,3 +198,22 @@ func TestUnique_OtherBucketOfRecords(t *testing.T) {
 		wantTaken(t, restored.Create(t.Context(), "b", accountWith("x")), "x")
 	})
 }
+
+// A claim can name a record that cannot be decoded, and that may still have the value. The repair ends all the same, and that
+// value stays taken when its owner is gone.
+func TestUnique_RepairPassesUndecodableOwner(t *testing.T) {
+	withImporter(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+		ctx := t.Context()
+		must.Do(t, accounts.Create(ctx, "a", accountWith("x")))
+
+		release := im.hold("accounts")
+		must.Get(accounts.Records.Put(ctx, "a", []byte(`"no account"`), henge.WriteOptions{}))(t)
+		im.put("b", "x")
+		must.Do(t, release())
+
+		must.Do(t, accounts.Create(ctx, "c", accountWith("y")))
+
+		must.Get(accounts.Records.Delete(ctx, "a", henge.WriteOptions{}))(t)
+		wantTaken(t, accounts.Create(ctx, "d", accountWith("x")), "x")
+	})
+}
