@@ -307,6 +307,16 @@ func (o *Object) HasRuns() bool {
 	return o != nil && o.Policy == Merge && slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return s.HasRuns() })
 }
 
+// FirstIncrement returns the dot that a context covers if it covers any increment of counter entry s. It is zero if there is no
+// such dot, as for a fold.
+func (s *Sibling) FirstIncrement() Dot {
+	c, ok := decodeCounterEntry(s)
+	if !ok || s.ContentType != Counter || c.runs[0].flags&runUndated != 0 {
+		return Dot{}
+	}
+	return c.runs[0].first
+}
+
 func isRuns(pair Pair) bool { return pair.Name == runsName }
 
 func (s *Sibling) encodedRuns() string {

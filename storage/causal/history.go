@@ -35,7 +35,7 @@ type ReplacedEntry struct {
 	At      Stamp // the timestamp of that write
 	Entry   Dot   // the entry's Origin.Content; for an element, the Origin.Set of its array
 	Written Stamp // the timestamp of the entry
-	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero
+	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero; for a counter, its FirstIncrement
 	Path    uint32
 	Hash    uint32 // of the path and the value; 0 if the entry had expired
 	Kind    ReplacedKind

@@ -88,7 +88,13 @@ func (w *Writer) deriveFrom(e, old *entry) {
 // RecordDelete returns next, which the given delete has made of the document before, with the deleted entries in its history.
 // now is in Unix milliseconds. It requires format level 11.
 func RecordDelete(before, next *causal.Object, write *causal.Write, now int64) *causal.Object {
-	return recordReplaced(before, next, write, &editLog{removals: map[path]bool{"": true}}, now)
+	w := &Writer{stored: before, RecordsResets: true, log: &editLog{removals: map[path]bool{"": true}}}
+	if write.Resets != nil && write.Seen != nil {
+		w.Seen = &write.Seen.Context
+		w.resetCounters = &before.Siblings
+		w.noteCutCounters()
+	}
+	return recordReplaced(before, next, write, w.log, now)
 }
 
 func recordReplaced(before, next *causal.Object, write *causal.Write, log *editLog, now int64) *causal.Object {
@@ -173,6 +179,7 @@ func (r *recorder) recordNode(n *node) {
 		value := e.json
 		if e.isCounter() {
 			record.Kind = causal.ReplacedCounter
+			record.Removed = e.FirstIncrement()
 			value = n.counterTotal().Append(nil, 10)
 		} else if e.ContentType == kindMember {
 			record.Kind = causal.ReplacedMember

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -85,27 +86,62 @@ func (w *Writer) isAsRead(had *node, at path, value []byte) bool {
 
 // isScalarAsRead is isAsRead for any value but an array.
 func (w *Writer) isScalarAsRead(had *node, at path, value []byte, records []causal.ReplacedEntry) bool {
-	hash := hashValue(at, value)
 	if typeOf(value) == typeObject && had.hasFields() { // the client has removed them all
 		return false
 	}
-	if slices.Contains(w.shownRegisters(had, records), hash) {
+
+	if typeOf(value) == typeInteger {
+		if slices.ContainsFunc(records, w.mayHaveReadCounter) {
+			return w.isResetNumberAsRead(had, at, value, records)
+		}
+		value = had.withoutCounters(value) // the client has read the sum of these and the register
+	}
+	return slices.Contains(w.shownRegisters(had, records), hashValue(at, value))
+}
+
+// mayHaveReadCounter reports whether r is the record of a counter that can have contributed to the client's read. A counter that
+// began after that read must not count, even if its sum happens to be the number that the put sets.
+func (w *Writer) mayHaveReadCounter(r causal.ReplacedEntry) bool {
+	hasReadNoCounter := w.Read.Summary != causal.Summary{} && w.Read.Summary.Numbers == 0
+	isWholeNumber := r.Entry == r.By // see recordWholeNumber
+	if r.Kind != causal.ReplacedCounter || isWholeNumber || hasReadNoCounter {
+		return false
+	}
+	return r.Removed == causal.Dot{} || w.Seen.Covers(r.Removed)
+}
+
+// isResetNumberAsRead is isAsRead for a number that others have reset, wholly or in part, since the client read its counters.
+func (w *Writer) isResetNumberAsRead(had *node, at path, value []byte, records []causal.ReplacedEntry) bool {
+	hash := hashValue(at, value)
+	sums := make(map[uint32]bool)
+	isIncremented := false
+	for _, r := range records {
+		if r.Kind == causal.ReplacedCounter {
+			sums[r.Hash] = true
+			isIncremented = isIncremented || !w.Seen.Covers(r.Entry)
+		}
+	}
+	if sums[hash] {
 		return true
 	}
 
-	isUnknown := false
-	for _, r := range records {
-		if r.Kind == causal.ReplacedCounter && r.Hash == hash {
-			return true
-		}
-		isUnknown = isUnknown || r.Kind == causal.ReplacedCounter && !w.Seen.Covers(r.Entry)
-	}
-
-	// A counter was incremented and then removed. The history has its last sum, but not the one that the client has read.
-	if isUnknown && typeOf(value) == typeInteger && w.Read.Summary.Numbers > 0 && w.err == nil {
+	// The history has the sums that were reset. The client has read another if increments have followed its read, or if a reset
+	// has missed some that preceded it.
+	isUnknown := isIncremented || len(sums) > 1 || had.hasMergeable(typeInteger)
+	if isUnknown && w.Read.Summary.Numbers > 0 && w.err == nil {
 		w.err = fmt.Errorf("%w: %q has been incremented and reset", ErrOldContext, at)
 	}
 	return false
+}
+
+// withoutCounters subtracts the counters at n from an integer.
+func (n *node) withoutCounters(integer []byte) []byte {
+	counters := &node{entries: slices.DeleteFunc(slices.Clone(n.entries), func(e entry) bool { return !e.isCounter() })}
+	rest, ok := new(big.Int).SetString(string(integer), 10)
+	if !ok || len(counters.entries) == 0 {
+		return integer
+	}
+	return rest.Sub(rest, counters.counterTotal()).Append(nil, 10)
 }
 
 // isArrayAsRead is isAsRead for an array, which a read assembles from a register and the members that follow it.

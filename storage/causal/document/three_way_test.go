@@ -69,6 +69,11 @@ func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 	case "delete":
 		write.Dot, write.Stamp, _ = w.Mint()
 		write.Tombstone = true
+		if !s.lacksHistory {
+			if write.Resets, err = s.o.ResetCounters(s.o.Siblings, w.Seen); err != nil {
+				return s, err
+			}
+		}
 		if next = s.o.Put(write); !s.lacksHistory {
 			next = RecordDelete(s.o, next, &write, 0)
 		}
