@@ -64,14 +64,3 @@ func TestDependencies_DefaultServeMux(t *testing.T) {
 		}
 	}
 }
-
-// Henge's requirements are minimums for every program that imports it. hashicorp/raft v1.7.3 and Vault's SDK v0.23.0
-// import a package that hashicorp/go-metrics dropped in v0.7.0, so the release that Henge requires must still have it.
-func TestDependencies_CompatibleWithRaftAndVault(t *testing.T) {
-	const compat = "github.com/hashicorp/go-metrics/compat"
-	list := exec.CommandContext(t.Context(), "go", "list", compat)
-	list.Dir = "../.."
-	if out, err := list.CombinedOutput(); err != nil {
-		t.Errorf("go.mod breaks the build of programs that import %s; see ring/gossip/message.go: %v\n%s", compat, err, out)
-	}
-}

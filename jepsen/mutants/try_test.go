@@ -13,7 +13,7 @@ import (
 
 // doubleModule is a module with one function. TestDouble checks that function, and TestNothing always passes.
 var doubleModule = map[string]string{
-	"go.mod":             "module double\n\ngo 1.26\n",
+	"go.mod":             "module double\n\ngo 1.27\n",
 	"double.go":          "package double\n\nfunc double(n int) int { return n + n }\n",
 	"testdata/seeds/old": "1\n",
 	"testdata/want":      "6",

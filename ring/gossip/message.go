@@ -1,11 +1,9 @@
 package gossip
 
 import (
-	"bufio"
 	"bytes"
 	"compress/lzw"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 
@@ -13,102 +11,18 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Memberlist v0.6.0 panics on some malformed messages, and decompresses without a limit. Its v0.7.0 fixes that, but
-// requires a release of hashicorp/go-metrics that breaks the build of every program that also imports hashicorp/raft
-// v1.7.3 or Vault's SDK. This file therefore rejects those messages. It can go once we can require v0.7.0.
+// Memberlist limits the size of each decompressed message to 40 MiB, but a small packet can nest many of them. This file
+// limits their sum.
 
 // The first byte of memberlist's messages.
 const (
-	pushPullMessage   = 6
 	compoundMessage   = 7
-	userMessage       = 8
 	compressedMessage = 9 // sent only by early releases
 	checksumHeader    = 12
-	labelHeader       = 244
 )
 
-const (
-	// maxStreamBytes limits a stream's message, before and after decompression. The states of maxProcesses processes
-	// take less than 6 MiB.
-	maxStreamBytes = 20 << 20
-	// maxPacketBytes limits the decompressed contents of a packet. Senders fill at most 1,400 bytes.
-	maxPacketBytes = 64 << 10
-	// versionCount is the length of a process's version list: the minimum, maximum and current version of two protocols.
-	versionCount = 6
-)
-
-// checkStream reads a stream's message as far as necessary, and returns an error if memberlist must not parse it.
-func checkStream(stream io.Reader) error {
-	r := bufio.NewReader(stream)
-	kind, err := r.ReadByte()
-	if err == nil && kind == labelHeader {
-		kind, err = skipLabel(r)
-	}
-	if err != nil {
-		return err
-	}
-
-	if kind == compressedMessage {
-		message, err := decompress(r, maxStreamBytes)
-		if err != nil {
-			return err
-		}
-		kind = message[0]
-		r = bufio.NewReader(bytes.NewReader(message[1:]))
-	}
-
-	switch kind {
-	case userMessage:
-		return errors.New("unexpected user message in gossip stream")
-	case pushPullMessage:
-		return checkStates(r)
-	}
-	return nil
-}
-
-// skipLabel skips a length-prefixed label, and returns the byte after it.
-func skipLabel(r *bufio.Reader) (byte, error) {
-	size, err := r.ReadByte()
-	if err != nil {
-		return 0, err
-	}
-	if _, err := r.Discard(int(size)); err != nil {
-		return 0, err
-	}
-	return r.ReadByte()
-}
-
-// checkStates checks the process states of a push/pull message. The structs have all of memberlist's fields, in its
-// order, because MessagePack may also encode a struct as an array.
-func checkStates(r io.Reader) error {
-	decoder := codec.NewDecoder(r, &codec.MsgpackHandle{})
-	var header struct {
-		Nodes, UserStateLen int
-		Join                bool
-	}
-	if err := decoder.Decode(&header); err != nil {
-		return err
-	}
-
-	for range header.Nodes {
-		var state struct {
-			Name        string
-			Addr        []byte
-			Port        uint16
-			Meta        []byte
-			Incarnation uint32
-			State       memberlist.NodeStateType
-			Vsn         []uint8
-		}
-		if err := decoder.Decode(&state); err != nil {
-			return err
-		}
-		if len(state.Vsn) < versionCount {
-			return fmt.Errorf("gossip state has %d protocol versions, want %d", len(state.Vsn), versionCount)
-		}
-	}
-	return nil
-}
+// maxPacketBytes limits the decompressed contents of a packet. Senders fill at most 1,400 bytes.
+const maxPacketBytes = 64 << 10
 
 // checkPacket returns an error if the compressed messages in a packet, at any depth, exceed maxPacketBytes.
 func checkPacket(packet []byte) error {

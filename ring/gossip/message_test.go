@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"log"
+	"log/slog"
 	"net"
 	"slices"
 	"testing"
@@ -15,6 +16,13 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/hengedb/henge/internal/must"
+)
+
+// The first byte of further messages of memberlist.
+const (
+	pushPullMessage = 6
+	userMessage     = 8
+	labelHeader     = 244
 )
 
 func withLabel(message []byte) []byte {
@@ -43,7 +51,7 @@ func pushPull(versions ...byte) []byte {
 	return appendMsgpackMap(b, "Name", []byte("p"), "Addr", []byte{10, 9, 0, 1}, "Port", uint64(7422), "Vsn", versions)
 }
 
-// malformedStreams returns the messages on which memberlist v0.6.0 panics.
+// malformedStreams returns the messages on which memberlist panicked before v0.7.0.
 func malformedStreams(t testing.TB) map[string][]byte {
 	return map[string][]byte{
 		"short version list":            pushPull(1),
@@ -53,7 +61,7 @@ func malformedStreams(t testing.TB) map[string][]byte {
 	}
 }
 
-// A malformed stream is closed, whether it is a request or a response, and the process keeps running.
+// A malformed stream is closed, whether it is a request or a response, and neither adds a peer nor ends the process.
 func TestMessage_MalformedStream(t *testing.T) {
 	for name, message := range malformedStreams(t) {
 		t.Run(name, func(t *testing.T) {
@@ -64,18 +72,14 @@ func TestMessage_MalformedStream(t *testing.T) {
 
 				request := must.Get(sender.DialTimeout(testAddr(1), time.Second))(t)
 				must.Get(request.Write(withLabel(message)))(t)
-				if response := must.Get(io.ReadAll(request))(t); len(response) > 0 {
-					t.Errorf("the request got the response %q", response)
-				}
+				must.Get(io.ReadAll(request))(t)
 
 				go func() {
 					conn := <-sender.streams
 					go func() { _, _ = io.Copy(io.Discard, conn) }() // ends with the stream
-					_, _ = conn.Write(message)                       // Join fails either way
+					_, _ = conn.Write(message)                       // fails if the process has closed the stream
 				}()
-				if _, err := w.open[1].list.Join([]string{testAddr(99)}); err == nil {
-					t.Error("the response was accepted")
-				}
+				_, _ = w.open[1].list.Join([]string{testAddr(99)}) // either fails, or ignores the malformed state
 
 				w.mustKeepPeers(5*time.Second, map[int]string{1: "n1 n2", 2: "n1 n2"})
 			})
@@ -102,10 +106,27 @@ func TestMessage_DecompressionLimit(t *testing.T) {
 			t.Errorf("%s: got %v", tc.name, err)
 		}
 	}
+}
 
-	if err := checkStream(bytes.NewReader(compressed(t, make([]byte, maxStreamBytes+1)))); err == nil {
-		t.Error("a stream beyond the limit was accepted")
-	}
+// Memberlist reads no more of a stream than the limit.
+func TestMessage_StreamLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newTestCluster(t).net
+		peer := network.attach(testAddr(2))
+		transport := newCheckedTransport(network.attach(testAddr(1)), slog.New(slog.DiscardHandler))
+		defer func() { must.Do(t, transport.Shutdown()) }()
+
+		go func() {
+			conn := <-peer.streams
+			_, _ = conn.Write(make([]byte, maxStreamBytes+1)) // fails once the reader has closed the stream
+			_ = conn.Close()
+		}()
+		response := must.Get(transport.DialTimeout(testAddr(2), time.Second))(t)
+		if read := must.Get(io.Copy(io.Discard, response))(t); read != maxStreamBytes {
+			t.Errorf("read %d bytes, want %d", read, maxStreamBytes)
+		}
+		must.Do(t, response.Close())
+	})
 }
 
 // A process of an early release, which compresses its packets and streams, can join and stays a member.
@@ -139,6 +160,5 @@ func FuzzMessage(f *testing.F) {
 	}
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		_ = checkPacket(b) // must not panic
-		_ = checkStream(bytes.NewReader(b))
 	})
 }

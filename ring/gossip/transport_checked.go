@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"io"
 	"log/slog"
 	"net"
@@ -11,7 +10,10 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// checkedTransport validates incoming packets and streams before memberlist parses them; see message.go.
+// maxStreamBytes limits a stream's message. The states of maxProcesses processes take less than 6 MiB.
+const maxStreamBytes = 20 << 20
+
+// checkedTransport limits the size of incoming packets and streams before memberlist parses them.
 type checkedTransport struct {
 	memberlist.Transport
 	log     *slog.Logger
@@ -45,7 +47,7 @@ func (c *checkedTransport) receiveLoop() {
 
 		case conn := <-c.Transport.StreamCh():
 			select {
-			case c.streams <- &checkedConn{Conn: conn}:
+			case c.streams <- newLimitedConn(conn):
 			case <-c.done:
 				_ = conn.Close() // the transport is shutting down
 			}
@@ -59,7 +61,7 @@ func (c *checkedTransport) receiveLoop() {
 // PacketCh returns the valid incoming packets.
 func (c *checkedTransport) PacketCh() <-chan *memberlist.Packet { return c.packets }
 
-// StreamCh returns incoming streams, whose reads fail if the request is invalid.
+// StreamCh returns incoming streams, which end after maxStreamBytes.
 func (c *checkedTransport) StreamCh() <-chan net.Conn { return c.streams }
 
 // Shutdown stops the underlying transport and then receiveLoop, for which the transport's listeners may be waiting.
@@ -82,7 +84,7 @@ func (c *checkedTransport) DialTimeout(addr string, timeout time.Duration) (net.
 	return c.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout opens a stream whose reads fail if the response is invalid.
+// DialAddressTimeout opens a stream whose response ends after maxStreamBytes.
 func (c *checkedTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (conn net.Conn, err error) {
 	if t, ok := c.Transport.(memberlist.NodeAwareTransport); ok {
 		conn, err = t.DialAddressTimeout(a, timeout)
@@ -92,26 +94,18 @@ func (c *checkedTransport) DialAddressTimeout(a memberlist.Address, timeout time
 	if err != nil {
 		return nil, err
 	}
-	return &checkedConn{Conn: conn}, nil
+	return newLimitedConn(conn), nil
 }
 
-// checkedConn is a gossip stream, which carries one message in each direction.
-type checkedConn struct {
+// limitedConn is a gossip stream, which carries one message in each direction.
+type limitedConn struct {
 	net.Conn
-	message io.Reader // nil until the first read
-	err     error     // why the message was rejected
+	message io.Reader
 }
 
-// Read returns the incoming message. The first call receives and validates it, under the deadline that memberlist set.
-func (c *checkedConn) Read(p []byte) (int, error) {
-	if c.message == nil {
-		var received bytes.Buffer
-		limited := io.LimitReader(c.Conn, maxStreamBytes)
-		c.err = checkStream(io.TeeReader(limited, &received))
-		c.message = io.MultiReader(&received, limited)
-	}
-	if c.err != nil {
-		return 0, c.err
-	}
-	return c.message.Read(p)
+func newLimitedConn(conn net.Conn) *limitedConn {
+	return &limitedConn{Conn: conn, message: io.LimitReader(conn, maxStreamBytes)}
 }
+
+// Read returns the incoming message.
+func (c *limitedConn) Read(p []byte) (int, error) { return c.message.Read(p) }

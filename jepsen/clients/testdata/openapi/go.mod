@@ -1,6 +1,6 @@
 module example.com/henge
 
-go 1.26.0
+go 1.27.0
 
 require github.com/oapi-codegen/runtime v1.10.1
 
