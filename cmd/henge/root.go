@@ -18,6 +18,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
+	"github.com/hengedb/henge/internal/clihelp"
 )
 
 // app holds the state of one invocation of the command.
@@ -118,6 +119,7 @@ restores data prints a note if the environment or the file changes which data th
 	root.AddCommand(a.versionCommand(), exitCodesTopic(), manCommand())
 	rejectUnknownTopics(root)
 	hideZeroDefaults(root)
+	clihelp.OmitBoolSyntax(root)
 	return root
 }
 

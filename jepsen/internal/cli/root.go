@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hengedb/henge/internal/clihelp"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 )
 
@@ -86,6 +87,7 @@ Exit codes:
 	root.SetErr(a.std.err)
 	root.AddCommand(a.simCommand(), a.replayCommand(), a.buildCommand(), a.overlayCommand(), a.checkCommand(), a.reportCommand())
 	root.AddCommand(a.processCommands()...)
+	clihelp.OmitBoolSyntax(root)
 	return root
 }
 

@@ -137,25 +137,22 @@ func applySource(fs *pflag.FlagSet, where func(flag string) string, set func(f *
 	return errors.Join(problems...)
 }
 
-// ExplainFlagError rewrites pflag's error for an invalid numeric or boolean value in terms of what the flag accepts. It
-// returns other errors unchanged.
+// ExplainFlagError rewrites pflag's errors for an integer that is out of range, which do not name that cause, and for a
+// list of integers, which name a Go function. It returns other errors unchanged.
 func ExplainFlagError(err error) error {
 	bad, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
-	number, ok := errors.AsType[*strconv.NumError](err)
-	if !isInvalid || !ok {
+	if !isInvalid || !strings.Contains(strings.ToLower(bad.GetFlag().Value.Type()), "int") {
 		return err
 	}
-	flag := bad.GetFlag()
-	wanted := "an integer"
-	switch {
-	case flag.Value.Type() == "bool":
-		wanted = "true or false"
-	case errors.Is(number.Err, strconv.ErrRange):
-		wanted = "a number of smaller magnitude"
-	case strings.HasPrefix(flag.Value.Type(), "float"):
-		wanted = "a number"
+
+	problem := fmt.Sprintf("invalid value %q for --%s", bad.GetValue(), bad.GetFlag().Name)
+	if _, parseErr := strconv.ParseInt(bad.GetValue(), 0, 64); errors.Is(parseErr, strconv.ErrRange) {
+		return fmt.Errorf("%s: want a number of smaller magnitude", problem)
 	}
-	return fmt.Errorf("invalid value %q for --%s: want %s", bad.GetValue(), flag.Name, wanted)
+	if _, ok := errors.AsType[*strconv.NumError](err); ok {
+		return fmt.Errorf("%s: want an integer", problem)
+	}
+	return err
 }
 
 // isBlank reports whether a YAML key has no value.

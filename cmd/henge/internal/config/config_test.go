@@ -154,9 +154,9 @@ func TestApply_Errors(t *testing.T) {
 		"empty list item":          {yaml: "join:\n- a:1\n-\n", want: []string{"henge.yaml: join", "item 2"}},
 		"wrong type in a variable": {env: []string{"HENGE_WAIT=soon"}, want: []string{"HENGE_WAIT", `"soon"`}},
 		"top-level list":           {yaml: "- count\n", want: []string{"henge.yaml", "one setting per line"}},
-		"text for an integer":      {env: []string{"HENGE_COUNT=x"}, want: []string{"HENGE_COUNT", "want an integer"}},
+		"text for an integer":      {env: []string{"HENGE_COUNT=x"}, want: []string{"HENGE_COUNT", "must be an integer"}},
 		"integer overflow":         {env: []string{"HENGE_COUNT=99999999999999999999"}, want: []string{"HENGE_COUNT", "of smaller magnitude"}},
-		"text for a boolean":       {env: []string{"HENGE_ON=x"}, want: []string{"HENGE_ON", "want true or false"}},
+		"text for a boolean":       {env: []string{"HENGE_ON=x"}, want: []string{"HENGE_ON", "must be true or false"}},
 		"invalid YAML":             {yaml: "count: [", want: []string{"henge.yaml"}},
 		"missing file":             {env: []string{"HENGE_CONFIG=/nowhere/at/all.yaml"}, want: []string{"/nowhere/at/all.yaml"}},
 	}
