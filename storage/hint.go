@@ -259,6 +259,19 @@ func (hs *Hints) Writes(p ring.Partition) uint64 {
 	return hs.partitions.layout.Load().hintWrites[p].Load()
 }
 
+// TotalWrites returns the sum of Writes over all partitions, or 0 if the store has not installed a cluster state.
+func (hs *Hints) TotalWrites() (sum uint64) {
+	layout := hs.partitions.layout.Load()
+	if layout == nil {
+		return 0
+	}
+
+	for p := range layout.hintWrites {
+		sum += layout.hintWrites[p].Load()
+	}
+	return sum
+}
+
 // rebuildCounts recomputes the hint counts from disk. It opens the iterator and resets the counts while it holds all
 // key locks, so each concurrent write is counted exactly once. Hints in and after a corrupt block are left out until it
 // has been repaired.

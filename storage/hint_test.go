@@ -81,6 +81,23 @@ func TestHints_EmptyFailsOnCorruption(t *testing.T) {
 	}
 }
 
+// Handoff can run after a restart before the store has installed the cluster state.
+func TestHints_TotalWritesBeforeInstall(t *testing.T) {
+	fs := vfs.NewMem()
+	s := openTestStore(t, fs, Options{})
+	storeHints(t, s, 3)
+	if got := s.Hints.TotalWrites(); got != 3 {
+		t.Errorf("%d writes, want 3", got)
+	}
+	must.Do(t, s.Close())
+
+	s = must.Get(Open("store", Options{FS: fs, CacheBytes: 1 << 20}))(t)
+	if got := s.Hints.TotalWrites(); got != 0 {
+		t.Errorf("%d writes after a restart, want 0", got)
+	}
+	must.Do(t, s.Close())
+}
+
 func TestHints_RejectTooManyTargets(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	c, err := s.Write(t.Context(), testKey(1), KindHint, func(tx *Tx) error {

@@ -77,7 +77,7 @@ type Handoff struct {
 type deliveryPass struct {
 	start           time.Time
 	deliveredBefore int64       // the value of Stats.Delivered when the delivery pass began
-	writesBefore    uint64      // the result of countHintWrites then
+	writesBefore    uint64      // the result of Hints.TotalWrites then
 	hasUnreplicated atomic.Bool // see Handoff.isReplicated
 }
 
@@ -129,7 +129,7 @@ func (h *Handoff) runPass(events background.Event) (time.Duration, error) {
 		return h.interval, nil
 	}
 
-	p := &deliveryPass{start: h.opts.Clock.Now(), deliveredBefore: h.Stats().Delivered, writesBefore: h.countHintWrites()}
+	p := &deliveryPass{start: h.opts.Clock.Now(), deliveredBefore: h.Stats().Delivered, writesBefore: h.opts.Store.Hints.TotalWrites()}
 	h.currentPass.Store(p)
 	attempted, err := h.deliverAll(p)
 	h.currentPass.Store(nil)

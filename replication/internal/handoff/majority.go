@@ -23,19 +23,11 @@ func (h *Handoff) MajorityLag() time.Duration {
 	switch p := h.lastReplicated.Load(); {
 	case p == nil:
 		return math.MaxInt64
-	case p.writesBefore == h.countHintWrites():
+	case p.writesBefore == h.opts.Store.Hints.TotalWrites():
 		return 0
 	default:
 		return max(0, h.opts.Clock.Now().Sub(p.start))
 	}
-}
-
-// countHintWrites returns a number that rises whenever a hint is stored, changed or deleted.
-func (h *Handoff) countHintWrites() (sum uint64) {
-	for p := range h.opts.Cluster.ClusterState().Partitions {
-		sum += h.opts.Store.Hints.Writes(ring.Partition(p))
-	}
-	return sum
 }
 
 // noteReplication records in a pass that it has finished with a hint, which the given nodes have acknowledged.
