@@ -26,16 +26,17 @@ const (
 	ReplacedElement  ReplacedKind = iota // an element that was removed from an array in a register
 	ReplacedMember                       // a member of a set
 	ReplacedRegister                     // a register
-	ReplacedCounter                      // a counter or a fold, with the hash of its whole number
+	ReplacedCounter                      // a counter or a fold, with the hash of the sum of all that the write has removed at its path
 )
 
-// ReplacedEntry is a record in the history of a document.
+// ReplacedEntry is a record in the history of a document. For a counter, Removed and Entry are the Sibling.IncrementRange of
+// what the write has cancelled.
 type ReplacedEntry struct {
 	By      Dot   // the write that has replaced the entry
 	At      Stamp // the timestamp of that write
 	Entry   Dot   // the entry's Origin.Content; for an element, the Origin.Set of its array
 	Written Stamp // the timestamp of the entry
-	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero; for a counter, its FirstIncrement
+	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero
 	Path    uint32
 	Hash    uint32 // of the path and the value; 0 if the entry had expired
 	Kind    ReplacedKind

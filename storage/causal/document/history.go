@@ -52,8 +52,11 @@ func (w *Writer) noteCutCounters() {
 	if w.resetCounters == nil {
 		return
 	}
+
+	isNoted := make(map[causal.Dot]bool) // several edits can remove one counter
 	for _, s := range *w.resetCounters {
-		if e, err := decodeEntry(s); err == nil && !w.mayReplace(&e) {
+		if e, err := decodeEntry(s); err == nil && !isNoted[s.Dot] && !w.mayReplace(&e) {
+			isNoted[s.Dot] = true
 			if part, ok := w.seenPart(&e); ok {
 				w.log.cut = append(w.log.cut, part)
 			}
@@ -127,7 +130,7 @@ func recordReplaced(before, next *causal.Object, write *causal.Write, log *editL
 		return next
 	}
 
-	r := recorder{log: log, records: log.elements, before: before, by: write.Dot, lifetimes: before.Lifetimes(), now: now}
+	r := recorder{log: log, records: log.elements, lifetimes: before.Lifetimes(), now: now}
 	r.noteDerived(next)
 	gone.root.forEachNode(r.recordNode)
 	for i := range r.records {
@@ -139,9 +142,6 @@ func recordReplaced(before, next *causal.Object, write *causal.Write, log *editL
 
 // A recorder collects the history records of one write.
 type recorder struct {
-	before    *causal.Object
-	previous  *Document // its live entries; nil until needed
-	by        causal.Dot
 	log       *editLog
 	records   []causal.ReplacedEntry
 	lifetimes causal.Lifetimes
@@ -179,7 +179,7 @@ func (r *recorder) recordNode(n *node) {
 		value := e.json
 		if e.isCounter() {
 			record.Kind = causal.ReplacedCounter
-			record.Removed = e.FirstIncrement()
+			record.Removed, record.Entry = e.IncrementRange()
 			value = n.counterTotal().Append(nil, 10)
 		} else if e.ContentType == kindMember {
 			record.Kind = causal.ReplacedMember
@@ -197,27 +197,6 @@ func (r *recorder) recordNode(n *node) {
 			record.Hash = hashValue(n.path, joinArray(n.registerElements()))
 			r.records = append(r.records, record)
 		}
-	}
-	if n.hasMergeable(typeInteger) {
-		r.recordWholeNumber(n)
-	}
-}
-
-// recordWholeNumber records the number at n if the write has reset only a part of it. No earlier read covers the dot of that
-// record, so a put whose number matches neither record is rejected.
-func (r *recorder) recordWholeNumber(n *node) {
-	if r.previous == nil {
-		d, err := Of(r.before.Live(r.now))
-		if err != nil {
-			return
-		}
-		r.previous = d
-	}
-
-	whole := r.previous.nodeAt(n.path)
-	if total := whole.counterTotal(); whole.hasMergeable(typeInteger) && total.Cmp(n.counterTotal()) != 0 {
-		hash := hashValue(n.path, total.Append(nil, 10))
-		r.records = append(r.records, causal.ReplacedEntry{Kind: causal.ReplacedCounter, Entry: r.by, Path: n.path.hash(), Hash: hash})
 	}
 }
 

@@ -91,8 +91,8 @@ func (w *Writer) isScalarAsRead(had *node, at path, value []byte, records []caus
 	}
 
 	if typeOf(value) == typeInteger {
-		if slices.ContainsFunc(records, w.mayHaveReadCounter) {
-			return w.isResetNumberAsRead(had, at, value, records)
+		if i := slices.IndexFunc(records, w.mayHaveReadCounter); i >= 0 {
+			return w.isResetNumberAsRead(had, at, value, records[i])
 		}
 		value = had.withoutCounters(value) // the client has read the sum of these and the register
 	}
@@ -103,32 +103,40 @@ func (w *Writer) isScalarAsRead(had *node, at path, value []byte, records []caus
 // began after that read must not count, even if its sum happens to be the number that the put sets.
 func (w *Writer) mayHaveReadCounter(r causal.ReplacedEntry) bool {
 	hasReadNoCounter := w.Read.Summary != causal.Summary{} && w.Read.Summary.Numbers == 0
-	isWholeNumber := r.Entry == r.By // see recordWholeNumber
-	if r.Kind != causal.ReplacedCounter || isWholeNumber || hasReadNoCounter {
+	if r.Kind != causal.ReplacedCounter || hasReadNoCounter {
 		return false
 	}
 	return r.Removed == causal.Dot{} || w.Seen.Covers(r.Removed)
 }
 
-// isResetNumberAsRead is isAsRead for a number that others have reset, wholly or in part, since the client read its counters.
-func (w *Writer) isResetNumberAsRead(had *node, at path, value []byte, records []causal.ReplacedEntry) bool {
-	hash := hashValue(at, value)
-	sums := make(map[uint32]bool)
-	isIncremented := false
-	for _, r := range records {
-		if r.Kind == causal.ReplacedCounter {
-			sums[r.Hash] = true
-			isIncremented = isIncremented || !w.Seen.Covers(r.Entry)
-		}
+// hasLostPartOfNumber reports whether a put has an integer at a path where others have replaced a part of what its client has
+// read. had, which is what remains of that read, then does not show whether the client has changed the number.
+func (w *Writer) hasLostPartOfNumber(had *node, at path, value []byte) bool {
+	if len(w.replaced) == 0 || typeOf(value) != typeInteger {
+		return false
 	}
-	if sums[hash] {
-		return true
+	records := w.replaced[at.hash()]
+	return slices.ContainsFunc(records, w.mayHaveReadCounter) || w.shownRegisters(had, records) != nil
+}
+
+// isResetNumberAsRead is isAsRead for a number that others have reset, wholly or in part, since the client read its counters.
+// reset is the record of one of those counters.
+//
+// The client has read the sum of the counters that remain and of what the reset has removed, provided that it has read all of
+// the latter, and that no other write has removed anything else of it. Otherwise no record has its number, and an equal hash
+// is a coincidence: a client that has read 1 may put 2, while others increment the counter and then reset it.
+func (w *Writer) isResetNumberAsRead(had *node, at path, value []byte, reset causal.ReplacedEntry) bool {
+	removed := slices.DeleteFunc(slices.Clone(w.stored.History), func(r causal.ReplacedEntry) bool { return r.By != reset.By || r.Path != reset.Path })
+	isUnread := func(r causal.ReplacedEntry) bool { return !w.Seen.Covers(r.Entry) }
+	isOtherLoss := func(r causal.ReplacedEntry) bool {
+		isRead := r.Kind != causal.ReplacedCounter || w.mayHaveReadCounter(r)
+		return isRead && !slices.ContainsFunc(removed, func(other causal.ReplacedEntry) bool { return other.Entry == r.Entry })
 	}
 
-	// The history has the sums that were reset. The client has read another if increments have followed its read, or if a reset
-	// has missed some that preceded it.
-	isUnknown := isIncremented || len(sums) > 1 || had.hasMergeable(typeInteger)
-	if isUnknown && w.Read.Summary.Numbers > 0 && w.err == nil {
+	if had.latestRegister() == nil && !slices.ContainsFunc(removed, isUnread) && !slices.ContainsFunc(w.replaced[reset.Path], isOtherLoss) {
+		return hashValue(at, had.withoutCounters(value)) == reset.Hash
+	}
+	if w.Read.Summary.Numbers > 0 && w.err == nil {
 		w.err = fmt.Errorf("%w: %q has been incremented and reset", ErrOldContext, at)
 	}
 	return false

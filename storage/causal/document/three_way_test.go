@@ -390,8 +390,7 @@ func TestReplace_CounterIncrementedAndReset(t *testing.T) {
 	}
 }
 
-// A reset with a context cancels only a part of a counter. A put of the number that either read has returned keeps that reset,
-// and one of a number in between is rejected.
+// A reset with a context cancels only a part of a counter. A put of the number that any read has returned keeps that reset.
 func TestReplace_CounterPartlyReset(t *testing.T) {
 	s := snapshot{actor: 1}
 	var reads []*heldRead
@@ -402,9 +401,9 @@ func TestReplace_CounterPartlyReset(t *testing.T) {
 	s, err := s.write(`{"set":{"c":0}}`, reads[0])
 	must(t, err)
 
-	for i, read := range reads {
+	for _, read := range reads {
 		next, err := s.write(putOf("put", read.fields, nil), read)
-		if errors.Is(err, ErrOldContext) != (i == 1) || next.fields()["c"] != 20.0 {
+		if err != nil || next.fields()["c"] != 20.0 {
 			t.Errorf("a put of %v gives %v, %v", read.fields, next.fields(), err)
 		}
 	}
