@@ -53,7 +53,7 @@ func TestUpgrade_CursorsContinue(t *testing.T) {
 		time.Sleep(4 * time.Second)
 
 		for _, o := range feeds {
-			if got := c.drainFeed(n, o); got["reset"] || !got[key] || got["renewed"] != (o != plain && !o.Expiries) {
+			if got := c.drainFeed(n, o); got["reset"] || !got[key] || got["renewed"] != (o == renewals) {
 				t.Errorf("round %d through %s: the feed %+v has %v", round, n.Name, *o, got)
 			}
 		}
@@ -76,8 +76,6 @@ func TestUpgrade_CursorsContinue(t *testing.T) {
 	feeds = append(feeds, fresh, afterReset)
 	check(n1)
 
-	// The previous release sends renewals only on request.
-	fresh.Renewals = true
 	feeds = append(feeds, &onPrevious)
 	check(n2)
 

@@ -46,7 +46,11 @@ type logResponse struct {
 	At        causal.Stamp `json:"at"`
 	Copies    causal.Stamp `json:"copies"`
 	Truncated bool         `json:"forgotten,omitempty"` // changes after the requested position may be missing
-	changes   []storage.Change
+
+	// HasRenewals means that the member began to log TTL renewals before the requested position. Release 0.13.0 omits it.
+	HasRenewals bool `json:"has_renewals,omitempty"`
+
+	changes []storage.Change
 }
 
 const (
@@ -108,11 +112,13 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 		}
 
 		changes, next, err := f.opts.Store.Changes.Read(context.WithoutCancel(ctx), from, maxPageChanges)
+		renewalsSince := f.opts.Store.Changes.RenewalsSince()
+		resp.HasRenewals = req.Renewals && 0 < renewalsSince && renewalsSince <= from.Copies
 		if errors.Is(err, storage.ErrForgotten) {
 			resp.Truncated = true
 			resp.At = f.opts.Store.Changes.CompleteSince(req.LogNumber)
 			if req.Renewals {
-				resp.At = max(resp.At, f.opts.Store.Changes.RenewalsSince())
+				resp.At = max(resp.At, renewalsSince)
 			}
 			return resp, nil
 		}
