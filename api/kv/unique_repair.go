@@ -91,6 +91,9 @@ func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err erro
 	if err != nil {
 		return nil, err
 	}
+	if err := u.awaitHolders(ctx, before); err != nil {
+		return nil, err
+	}
 	result, err := u.repairRecords(ctx, request.ScanOptions{AnyOrder: true})
 	if err != nil {
 		return result.duplicates, err

@@ -19,7 +19,8 @@ const (
 	// caller has a short deadline.
 	repairPageKeys = 128
 	// repairTakeoverDelay is how long callers wait for a repair that makes no progress, before one of them continues it.
-	repairTakeoverDelay = 2 * time.Second
+	// That caller does not wait for an import to notice a new state, so the delay must include that time.
+	repairTakeoverDelay = claimstate.NoticeDelay
 	// maxSharedValues bounds claimstate.State.Shared, which every call that claims a value reads.
 	maxSharedValues = 1000
 )
@@ -79,8 +80,28 @@ func (u Unique[T]) beginRepair(state *claimstate.State) bool {
 	if state.Run != "" {
 		records = ""
 	}
-	*state = claimstate.State{Records: records, Run: rand.Text()}
+	*state = claimstate.State{Records: records, Run: rand.Text(), IsNew: state.Modified.IsZero()}
 	return true
+}
+
+// awaitHolders gives an import or a restore in progress the time to hold a new state, so that its repair does not count. A
+// new application, which has no records, is spared that delay.
+func (u Unique[T]) awaitHolders(ctx context.Context, state claimstate.State) error {
+	if !state.IsNew {
+		return nil
+	}
+
+	hasRecords := false
+	for entry, err := range u.Scan(ctx, request.ScanOptions{Limit: repairPageKeys}) {
+		if err != nil && entry.Key == "" {
+			return err
+		}
+		hasRecords = true
+	}
+	if !hasRecords {
+		return nil
+	}
+	return clock.Sleep(ctx, clock.System{}, claimstate.NoticeDelay)
 }
 
 // repairNextPage begins or takes over the repair, unless another caller has done so since seen was read, and repairs
@@ -93,9 +114,13 @@ func (u Unique[T]) repairNextPage(ctx context.Context, seen claimstate.State, ca
 			return false
 		}
 		state.Repairer = caller
+		state.IsNew = state.IsNew && !isAbandoned
 		return true
 	})
 	if err != nil || state.Repairer != caller || state.IsRepaired {
+		return err
+	}
+	if err := u.awaitHolders(ctx, state); err != nil {
 		return err
 	}
 
@@ -111,6 +136,7 @@ func (u Unique[T]) repairNextPage(ctx context.Context, seen claimstate.State, ca
 		if current.Run != state.Run || current.Cursor != state.Cursor || current.IsRepaired {
 			return false
 		}
+		current.IsNew = false
 		current.Cursor = page.Cursor
 		current.IsRepaired = !page.More
 		current.Shared = limitShared(slices.Concat(current.Shared, result.shared))

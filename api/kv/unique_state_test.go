@@ -41,7 +41,6 @@ func (im *importer) hold(bucket string) (release func() error) {
 			return im.node.Buckets(ctx)
 		},
 		Open: func(name string) claimstate.Bucket { return im.node.Bucket(name) },
-		Warn: func(text string) { im.t.Error(text) },
 	}))(im.t)
 }
 
@@ -96,6 +95,80 @@ func TestUnique_AfterKilledImport(t *testing.T) {
 		wantTaken(t, accounts.Create(t.Context(), "b", accountWith("x")), "x")
 		wantError(t, release(), henge.ErrClosed)
 	})
+}
+
+// The hold of an import that was killed also ends if other imports follow each other without a pause.
+func TestUnique_KilledImportAmongOthers(t *testing.T) {
+	withImporter(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+		killed := &importer{t: t, node: im.node}
+		release := killed.hold("accounts")
+		killed.isKilled.Store(true)
+
+		for range 6 {
+			time.Sleep(10 * time.Second)
+			im.run("a", "x")
+		}
+		wantTaken(t, accounts.Create(t.Context(), "b", accountWith("x")), "x")
+		wantError(t, release(), henge.ErrClosed)
+	})
+}
+
+// An import that begins before anybody has repaired the claims of the previous one holds them from its start.
+func TestUnique_ConsecutiveImports(t *testing.T) {
+	withImporter(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+		must.Do(t, im.hold("accounts")())
+
+		release := im.hold("accounts")
+		defer func() { must.Do(t, release()) }()
+		wantError(t, accounts.Create(t.Context(), "b", accountWith("y")), henge.ErrNotReady)
+	})
+}
+
+// withUnusedClaims runs f during an import that has begun before the claims had a state.
+func withUnusedClaims(t *testing.T, f func(t *testing.T, accounts kv.Unique[account], im *importer)) (releaseErr error) {
+	synctest.Test(t, func(t *testing.T) {
+		node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
+		defer func() { must.Do(t, node.Close()) }()
+		accounts := must.Get(kv.OpenUnique(t.Context(), node, "accounts", "emails", emailOf))(t)
+
+		im := &importer{t: t, node: node}
+		release := im.hold("accounts")
+		defer func() { releaseErr = release() }()
+		f(t, accounts, im)
+	})
+	return releaseErr
+}
+
+// However the claims are first used during an import, the value of a record that it writes next is not given away.
+func TestUnique_FirstUseDuringImport(t *testing.T) {
+	for name, use := range map[string]func(*testing.T, kv.Unique[account]){
+		"Create": func(t *testing.T, u kv.Unique[account]) {
+			if err := u.Create(t.Context(), "first", accountWith("y")); !errors.Is(err, henge.ErrNotReady) {
+				t.Errorf("the first use returned %v, want ErrNotReady", err)
+			}
+		},
+		"RepairAll": func(t *testing.T, u kv.Unique[account]) { must.Get(u.RepairAll(t.Context()))(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			must.Do(t, withUnusedClaims(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+				im.put("a", "early")
+				use(t, accounts)
+				im.put("b", "x")
+				wantError(t, accounts.Create(t.Context(), "c", accountWith("x")), henge.ErrNotReady)
+			}))
+		})
+	}
+}
+
+// A first use without records does not wait, so an import that has yet to write its first one fails.
+func TestUnique_FirstUseBeforeFirstRecord(t *testing.T) {
+	err := withUnusedClaims(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+		must.Do(t, accounts.Create(t.Context(), "first", accountWith("y")))
+		im.put("a", "x")
+	})
+	if err == nil {
+		t.Error("the import has succeeded, although values could be claimed while it ran")
+	}
 }
 
 // An import runs before each request of a repair in turn, and the repair never counts for its record.

@@ -35,6 +35,7 @@ type importFlags struct {
 	failed       string
 	verify       bool
 	keepLatest   bool
+	ignoreClaims bool
 	expiryFlags
 }
 
@@ -103,6 +104,7 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	flags.StringVar(&f.failed, "failed", "", "write failed records to this file")
 	flags.BoolVar(&f.verify, "verify", false, "read every written record back at the end")
 	flags.BoolVar(&f.keepLatest, "keep-latest", false, "if the bucket cannot keep a key's siblings, keep the latest (default: skip the key, and exit with 8)")
+	flags.BoolVar(&f.ignoreClaims, "ignore-claims", false, ignoreClaimsHelp)
 	completeFlag(cmd, "format", records.Formats()...)
 	return cmd
 }
@@ -185,7 +187,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		counter.Go(func() { in.countRecords(cmd.Context(), f.input) })
 	}
 
-	err = withClaimsHeld(cmd.Context(), &f.bucketTarget, tally, report, func() error {
+	err = withClaimsHeld(cmd.Context(), f, tally, func() error {
 		return records.Import(cmd.Context(), dec, bucket, tally, opts)
 	})
 	counter.Wait()

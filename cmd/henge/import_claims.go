@@ -9,17 +9,20 @@ import (
 	"github.com/hengedb/henge/internal/claimstate"
 )
 
-// withClaimsHeld calls write, which imports records into the bucket of t, under a claimstate.Hold.
-func withClaimsHeld(ctx context.Context, t *bucketTarget, tally *records.Tally, report func(string), write func() error) error {
-	c, err := t.connect()
+const ignoreClaimsHelp = "write to a linearizable bucket even if the token cannot check every linearizable bucket for the claims of kv.Unique"
+
+// withClaimsHeld calls write, which imports records into the bucket of f, under a claimstate.Hold.
+func withClaimsHeld(ctx context.Context, f *importFlags, tally *records.Tally, write func() error) error {
+	c, err := f.connect()
 	if err != nil {
 		return err
 	}
 	release, err := claimstate.Hold(ctx, claimstate.HoldOptions{
-		Targets: []string{t.bucket},
+		Targets: []string{f.bucket},
 		Buckets: c.Buckets,
 		Open:    func(name string) claimstate.Bucket { return c.Bucket(name) },
-		Warn:    func(text string) { report("warning: " + text) },
+
+		IgnoreForbidden: f.ignoreClaims,
 	})
 	if err != nil {
 		return err

@@ -57,6 +57,7 @@ A target without that record needs --catch-up-from, and is then compared with th
 	flags.StringVar(&f.from, "catch-up-from", "", "like --catch-up, but from this restore point, which the target must hold")
 	flags.BoolVar(&o.Replace, "replace", false, "overwrite keys that have a value")
 	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy; if it cannot keep a key's siblings, the latest wins")
+	flags.BoolVar(&o.IgnoreClaims, "ignore-claims", false, ignoreClaimsHelp)
 	flags.BoolVar(&o.Tokens, "tokens", false, "restore tokens too, including those revoked since the backup")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "check the backup and count its keys, but change nothing")
 	flags.IntVar(&o.InFlight, "in-flight", backup.DefaultInFlight, "number of concurrent puts")

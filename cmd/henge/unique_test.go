@@ -92,7 +92,7 @@ func TestUnique_AfterImportOrRestore(t *testing.T) {
 	}
 }
 
-// An import whose token cannot reach the claims says what to do instead.
+// An import or a restore whose token cannot reach the claims writes nothing, unless it is told to ignore them.
 func TestUnique_ImportWithoutRightToClaims(t *testing.T) {
 	s := startNode(t)
 	must.Do(t, s.openUsers().Create(t.Context(), "bob", uniqueUser{"bob@example.com"}))
@@ -100,6 +100,18 @@ func TestUnique_ImportWithoutRightToClaims(t *testing.T) {
 	token := strings.TrimSpace(s.run(exit.OK, "token", "create", "loader", "--bucket", "users", "--can", "read,write").out)
 	s.run(exit.OK, "settings", "set", "anonymous=none", "--token", admin)
 
-	r := s.runStdin(exit.OK, "id,email\nalice,a\n", "import", "--bucket", "users", "--key", "id", "--token", token)
-	wantContains(t, "the warning", r.err, "cannot check bucket emails for claims")
+	const input = "id,email\nalice,a\n"
+	args := []string{"import", "--bucket", "users", "--key", "id", "--token", token}
+	wantContains(t, "the error", s.runStdin(exit.Usage, input, args...).err, "cannot check bucket emails", "--ignore-claims")
+	s.run(exit.NotFound, "get", "--bucket", "users", "alice", "--token", token)
+	s.runStdin(exit.OK, input, append(args, "--ignore-claims")...)
+
+	dir := t.TempDir()
+	s.run(exit.OK, "backup", dir, "--token", admin)
+	s.run(exit.OK, "delete", "--bucket", "users", "alice", "--token", token)
+	args = []string{"restore", dir, "--bucket", "users", "--token", token}
+	wantContains(t, "the error", s.run(exit.Incomplete, args...).err, "cannot check bucket emails", "--ignore-claims")
+	s.run(exit.NotFound, "get", "--bucket", "users", "alice", "--token", token)
+	s.run(exit.OK, append(args, "--ignore-claims")...)
+	s.run(exit.OK, "get", "--bucket", "users", "alice", "--token", token)
 }

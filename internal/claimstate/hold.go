@@ -1,10 +1,12 @@
 package claimstate
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -18,17 +20,21 @@ const (
 	// holdTTL outlasts a failover. Unique rejects new values for this long after a holder was killed.
 	holdTTL = 30 * time.Second
 	// holdInterval is the time between two rounds, each of which renews the holds and looks for new states.
-	holdInterval = 2 * time.Second
+	holdInterval = 500 * time.Millisecond
+	// NoticeDelay is the time in which a holder normally finds a new state.
+	NoticeDelay = 2 * time.Second
 	// releaseTimeout bounds the last round, which also follows an interrupt.
 	releaseTimeout = 10 * time.Second
 )
 
-// HoldOptions configure Hold. All fields are required.
+// HoldOptions configure Hold. Targets and the functions are required.
 type HoldOptions struct {
 	Targets []string // the buckets that the caller is about to write
 	Buckets func(context.Context) ([]wire.Bucket, error)
 	Open    func(bucket string) Bucket
-	Warn    func(string) // called before Hold returns, or by its release function
+
+	// IgnoreForbidden skips the linearizable buckets that the caller's token cannot check or hold, instead of failing.
+	IgnoreForbidden bool
 }
 
 // holder is one call of Hold.
@@ -37,7 +43,8 @@ type holder struct {
 	id         string
 	isNeedless bool              // no target is linearizable
 	held       map[string]string // State.Records, by bucket of claims
-	forbidden  string            // a linearizable bucket that the caller's token cannot check
+	isWriting  bool              // the first round has ended
+	missed     string            // a bucket in which values could be claimed since then
 }
 
 // errNoListing means that it is unknown whether the targets are linearizable.
@@ -55,6 +62,7 @@ func Hold(ctx context.Context, o HoldOptions) (release func() error, err error) 
 	if h.isNeedless {
 		return func() error { return nil }, nil
 	}
+	h.isWriting = true
 
 	// The rounds outlive ctx, because the caller then still waits for its writes in flight.
 	roundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -74,8 +82,8 @@ func Hold(ctx context.Context, o HoldOptions) (release func() error, err error) 
 		if err := errors.Join(h.holdAll(lastCtx), h.releaseAll(lastCtx)); err != nil {
 			return fmt.Errorf("%w; if a program writes these keys with kv.Unique, call its RepairAll", err)
 		}
-		if h.forbidden != "" {
-			o.Warn(fmt.Sprintf("the token cannot check bucket %s for claims; if a program writes these keys with kv.Unique, call its RepairAll", h.forbidden))
+		if h.missed != "" {
+			return fmt.Errorf("kv.Unique could claim values in bucket %s meanwhile; call its RepairAll, which lists any duplicates", h.missed)
 		}
 		return nil
 	}, nil
@@ -99,15 +107,18 @@ func (h *holder) holdAll(ctx context.Context) error {
 	}
 
 	var errs []error
+	var forbidden error // only the first, because a token for one bucket has one for every other
 	for _, b := range buckets {
 		switch err := h.hold(ctx, b.Name); {
-		case errors.Is(err, request.ErrForbidden):
-			h.forbidden = b.Name
-		case err != nil:
+		case err == nil:
+		case !errors.Is(err, request.ErrForbidden):
 			errs = append(errs, fmt.Errorf("bucket %s: %w", b.Name, err))
+		case !h.IgnoreForbidden:
+			forbidden = cmp.Or(forbidden, fmt.Errorf("cannot check bucket %s for the claims of kv.Unique: %w; use a token that may read and "+
+				"write it, or add --ignore-claims if no program writes these keys with kv.Unique", b.Name, err))
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, forbidden)...)
 }
 
 // hold holds the state of one bucket, if it has one that concerns the targets. It recreates a hold that has expired.
@@ -126,7 +137,14 @@ func (h *holder) hold(ctx context.Context, bucket string) error {
 	}
 
 	_, err := Edit(ctx, h.Open(bucket), func(state *State) bool {
-		*state = State{Records: records, Holders: append(h.others(state), h.id)}
+		if h.isWriting && state.IsRepaired {
+			h.missed = bucket
+		}
+
+		holders := make(map[string]time.Time)
+		maps.Copy(holders, state.Holders)
+		holders[h.id] = time.Time{}
+		*state = State{Records: records, Holders: holders}
 		return true
 	})
 	if err == nil {
@@ -135,16 +153,13 @@ func (h *holder) hold(ctx context.Context, bucket string) error {
 	return err
 }
 
-func (h *holder) others(state *State) []string {
-	return slices.DeleteFunc(state.Holders, func(id string) bool { return id == h.id })
-}
-
-// releaseAll ends the holds. The last holder of a state deletes it.
+// releaseAll ends the holds. Their states remain, so that the next holder finds them in its first round.
 func (h *holder) releaseAll(ctx context.Context) error {
 	var errs []error
 	for bucket, records := range h.held {
 		_, err := Edit(ctx, h.Open(bucket), func(state *State) bool {
-			*state = State{Records: records, Holders: h.others(state)}
+			delete(state.Holders, h.id)
+			*state = State{Records: records, Holders: state.Holders}
 			return true
 		})
 		if err != nil {

@@ -3,14 +3,18 @@
 // A bucket of claims has one linearizable key with a State. Unique claims a value only after it has read a state that is
 // repaired, and otherwise first repairs the records. An import or a restore calls Hold:
 //
-//	absent ──Unique──▶ repairing ──last page──▶ repaired
-//	  ▲                    │                       │
-//	  └─release or TTL── held ◀────────Hold────────┘
+//	absent or released ──Unique──▶ repairing ──last page──▶ repaired
+//	        ▲                          │                       │
+//	        └─────TTL or release──── held ◀────────Hold────────┘
 //
 // Invariant: if the state is repaired, its repair began after every import and restore of its buckets had ended. Hold
 // erases State.Run, a repair makes progress only under the Run with which it began, and no new Run begins while the state is
 // held. A holder that is killed leaves a state that expires, and no import or restore writes Key, so a copy of a state
-// never counts. The exception is a state that is created during the import, until the holder's next round.
+// never counts.
+//
+// A holder cannot hold an absent state, because nothing else identifies a bucket of claims. It therefore looks for new states
+// in rounds, and their repair waits for NoticeDelay, unless there are no records. That depends on timing, so a holder fails
+// if a later round finds a repaired state.
 package claimstate
 
 import (
@@ -27,10 +31,13 @@ const Key = "henge-unique-claims-state"
 
 // State is the value of Key. The zero value stands for an absent key.
 type State struct {
-	Records string   `json:"records,omitempty"` // the bucket of the records; if empty, it may be any linearizable one
-	Holders []string `json:"holders,omitempty"` // the imports and restores in progress
+	Records string `json:"records,omitempty"` // the bucket of the records; if empty, it may be any linearizable one
+	// Holders has the time at which each import or restore in progress last renewed its hold. The zero time is stored for
+	// the writer of this version, and read as Modified, so that only the cluster's clocks count.
+	Holders map[string]time.Time `json:"holders,omitempty"`
 
 	Run        string `json:"run,omitempty"`      // identifies the repair
+	IsNew      bool   `json:"new,omitempty"`      // the repair has created the state, and a holder may not have found it yet
 	Repairer   string `json:"repairer,omitempty"` // the call that has last taken over the repair
 	Cursor     string `json:"cursor,omitempty"`   // where its scan of the records resumes
 	IsRepaired bool   `json:"repaired,omitempty"`
@@ -63,6 +70,15 @@ func decode(siblings []request.Sibling) State {
 		return State{}
 	}
 	state.Modified = siblings[0].Modified
+
+	// The key's TTL alone would not end the hold of a killed import while other imports keep renewing it.
+	for id, renewed := range state.Holders {
+		if renewed.IsZero() {
+			state.Holders[id] = state.Modified
+		} else if state.Modified.Sub(renewed) > holdTTL {
+			delete(state.Holders, id)
+		}
+	}
 	return state
 }
 
@@ -77,8 +93,6 @@ func Edit(ctx context.Context, b Bucket, edit func(*State) bool) (state State, e
 		ttl := request.NoTTL
 		if len(state.Holders) > 0 {
 			ttl = holdTTL
-		} else if state.Run == "" {
-			return request.Merged{}, request.ErrDelete
 		}
 		data, err := json.Marshal(state)
 		return request.Merged{Data: data, ContentType: "application/json", TTL: ttl}, err

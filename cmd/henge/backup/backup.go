@@ -99,6 +99,9 @@ type RestoreOptions struct {
 	// IgnorePolicy allows an existing bucket with another conflict policy. If that cannot keep a key's siblings, the
 	// latest wins.
 	IgnorePolicy bool
+	// IgnoreClaims allows a linearizable target even if the client's token cannot check every linearizable bucket for the
+	// claims of kv.Unique. Set it only if no program writes the restored keys with kv.Unique.
+	IgnoreClaims bool
 	// Tokens restores the access tokens too, including those revoked since. It needs a [Remote] cluster.
 	Tokens bool
 
@@ -122,7 +125,7 @@ func Restore(ctx context.Context, c Cluster, dir string, o RestoreOptions) error
 
 	return withContextErr(ctx, backup.Restore(ctx, c.adapter, store, backup.RestoreOptions{
 		At: backup.SelectTime(o.At), CatchUp: o.CatchUp, CatchUpFrom: backup.SelectTime(o.CatchUpFrom),
-		Buckets: o.Buckets, As: o.As, Prefix: o.Prefix, Replace: o.Replace,
+		Buckets: o.Buckets, As: o.As, Prefix: o.Prefix, Replace: o.Replace, IgnoreClaims: o.IgnoreClaims,
 		IgnorePolicy: o.IgnorePolicy, Tokens: o.Tokens, InFlight: cmp.Or(o.Concurrency, backup.DefaultInFlight), Notify: o.Notify,
 	}))
 }

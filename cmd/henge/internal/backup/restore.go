@@ -35,6 +35,7 @@ type RestoreOptions struct {
 	Prefix       string
 	Replace      bool // overwrite keys that have a value
 	IgnorePolicy bool // allow an existing bucket with another conflict policy
+	IgnoreClaims bool // see claimstate.HoldOptions.IgnoreForbidden
 	Tokens       bool
 	DryRun       bool
 	InFlight     int // concurrent puts

@@ -15,7 +15,8 @@ func (r *restoreRun) holdClaims(ctx context.Context, plans []*bucketRestore) (re
 	o := claimstate.HoldOptions{
 		Buckets: r.cluster.Buckets,
 		Open:    func(name string) claimstate.Bucket { return r.cluster.Keys(name) },
-		Warn:    func(text string) { r.Notify("warning: " + text) },
+
+		IgnoreForbidden: r.IgnoreClaims,
 	}
 	for _, p := range plans {
 		o.Targets = append(o.Targets, p.As)
