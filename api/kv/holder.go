@@ -28,12 +28,11 @@ func Holder(ctx context.Context, b Bucket, name string) (holder LockHolder, isHe
 // trimRandomSuffix removes what makes a holder's name unique: a dot, and then 12 base32 digits in Go, or 16 hexadecimal
 // digits in Python and JavaScript. A holder that uses the HTTP API directly has chosen its whole name.
 func trimRandomSuffix(holder string) string {
-	dot := strings.LastIndexByte(holder, '.')
-	suffix := holder[dot+1:]
+	name, suffix, _ := strings.CutLast(holder, ".")
 	isBase32 := len(suffix) == holderSuffixLength && strings.Trim(suffix, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 	isHex := len(suffix) == 16 && strings.Trim(suffix, "0123456789abcdef") == ""
-	if dot >= 0 && (isBase32 || isHex) {
-		return holder[:dot]
+	if isBase32 || isHex {
+		return name
 	}
 	return holder
 }

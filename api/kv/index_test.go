@@ -96,7 +96,7 @@ func TestEnsureIndex_ExistingUntypedIndex(t *testing.T) {
 	}
 }
 
-// EnsureIndex accepts the paths that this release of Go writes for the tag option "embed", which Go 1.26 ignores.
+// EnsureIndex accepts the paths that encoding/json writes for the tag option "embed".
 func TestEnsureIndex_EmbedOption(t *testing.T) {
 	type address struct{ City string }
 	type customer struct {
@@ -107,17 +107,16 @@ func TestEnsureIndex_EmbedOption(t *testing.T) {
 	type shop struct {
 		Address *address `json:",embed"`
 	}
-	isEmbedded := string(must.Get(json.Marshal(shop{&address{}}))(t)) == `{"City":""}`
 	check := func(field string, err error, isValid bool) {
 		if (err == nil) != isValid {
-			t.Errorf("%s: got %v, although the option is known: %t", field, err, isEmbedded)
+			t.Errorf("%s: got %v, want valid: %t", field, err, isValid)
 		}
 	}
 
-	for field, isValid := range map[string]bool{"City": isEmbedded, "Address/City": !isEmbedded} {
+	for field, isValid := range map[string]bool{"City": true, "Address/City": false} {
 		check(field, kv.EnsureIndex[shop](t.Context(), new(indexCounter), "b", "ix", field), isValid)
 	}
-	for field, isValid := range map[string]bool{"City": isEmbedded, "colour": isEmbedded, "Age": false, "Age:number": true} {
+	for field, isValid := range map[string]bool{"City": true, "colour": true, "Age": false, "Age:number": true} {
 		check(field, kv.EnsureIndex[customer](t.Context(), new(indexCounter), "b", "ix", field), isValid)
 	}
 }

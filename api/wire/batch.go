@@ -150,7 +150,7 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 		return fmt.Errorf("the metadata has %d bytes of JSON; want at most %d bytes of names and values", len(raw), request.MaxMeta)
 	}
 
-	// Since Go 1.27, the decoder does not add the name of the field to the error of an Unmarshaler.
+	// The decoder does not add the name of the field to the error of an Unmarshaler.
 	err := json.Unmarshal(raw, (*map[string]string)(m))
 	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		kind.Field = "meta"

@@ -11,8 +11,6 @@ import (
 	"time"
 )
 
-var errTimeNotString = errors.New(`a time must be a string such as "2026-01-02T15:04:05Z"`)
-
 // JSONError rewrites an encoding/json error in terms of JSON rather than Go types: where the problem is, what was found
 // and what was expected. It returns other errors unchanged.
 func JSONError(err error) error {
@@ -23,7 +21,7 @@ func JSONError(err error) error {
 		coded  base64.CorruptInputError
 	)
 
-	// Since Go 1.27, an UnmarshalTypeError also reports an invalid time or invalid base64, so those cases precede it.
+	// An UnmarshalTypeError also reports an invalid time or invalid base64, so those cases precede it.
 	switch {
 	case errors.As(err, &syntax):
 		return fmt.Errorf("not valid JSON at byte %d: %w", syntax.Offset, syntax)
@@ -32,7 +30,7 @@ func JSONError(err error) error {
 	case errors.As(err, &coded):
 		return errors.New("a field contains invalid base64")
 	case errors.As(err, &kind) && kind.Type == reflect.TypeFor[time.Time]():
-		return errTimeNotString
+		return errors.New(`a time must be a string such as "2026-01-02T15:04:05Z"`)
 	case errors.As(err, &kind):
 		if kind.Field == "" {
 			return fmt.Errorf("got %s, want %s", describeValue(kind.Value), describeType(kind.Type))
@@ -40,10 +38,8 @@ func JSONError(err error) error {
 		return fmt.Errorf("field %q: got %s, want %s", kind.Field, describeValue(kind.Value), describeType(kind.Type))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("unexpected end of JSON")
-		// The remaining errors have no type of their own, and can be recognized only by their text.
-	case err != nil && strings.HasPrefix(err.Error(), "Time.UnmarshalJSON: "):
-		return errTimeNotString
 	case err != nil && strings.HasPrefix(err.Error(), "json: "):
+		// Errors such as that of an unknown field have no type, and can be recognized only by their text.
 		return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return err

@@ -23,7 +23,7 @@ func TestJSONError_OmitsGoTypes(t *testing.T) {
 		`"x"`:                   "got a string, want an object",
 		`{"inc":[1]}`:           `field "inc": got an array, want an object`,
 		`{"drop":"a"}`:          `field "drop": got a string, want an array`,
-		`{"drop":[{}]}`:         `field "drop": got an object, want a string`,
+		`{"drop":[{}]}`:         `field "drop.0": got an object, want a string`,
 		`{"raw":5}`:             `field "raw": got a number, want a base64 string`,
 		`{"raw":"*"}`:           "a field contains invalid base64",
 		`{"n":1.5}`:             `field "n": got the number 1.5, want an integer`,
@@ -38,9 +38,7 @@ func TestJSONError_OmitsGoTypes(t *testing.T) {
 		d := json.NewDecoder(strings.NewReader(text))
 		d.DisallowUnknownFields()
 		got := JSONError(d.Decode(new(body)))
-
-		// Since Go 1.27, the path of a field includes array indexes.
-		if got == nil || strings.Replace(got.Error(), `"drop.0"`, `"drop"`, 1) != want {
+		if got == nil || got.Error() != want {
 			t.Errorf("%s: %v\nwant %s", text, got, want)
 		}
 	}
