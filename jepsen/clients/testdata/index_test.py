@@ -77,7 +77,8 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
         for time in (early, noon):
             await complete(readings.put(time.isoformat(), 1))
 
-        for options in [{"start": noon}, {"before": noon}, {"prefix": noon}, {"before": noon, "after": "a"}]:
+        invalid: Any = [{"start": noon}, {"before": noon}, {"prefix": noon}, {"before": noon, "after": "a"}]
+        for options in invalid:
             with self.assertRaisesRegex(TypeError, "not a datetime"):
                 await complete(readings.keys(**options))
         self.assertEqual(await complete(readings.keys(before=noon.isoformat())), [early.isoformat()])
