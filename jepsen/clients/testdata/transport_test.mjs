@@ -157,3 +157,16 @@ test('an address needs a scheme, so that a token never travels in the clear by a
     assert.throws(() => new Client(address, { token }), TypeError)
   }
 })
+
+test('a wait that ends between two readings of the clock prints no warning', async t => {
+  const { sleepUntil } = await import(new URL('signals.js', import.meta.resolve('henge-client')))
+  let now = 0
+  t.mock.method(performance, 'now', () => now += 10)
+  const timers = t.mock.method(globalThis, 'setTimeout')
+
+  const sleeping = sleepUntil(15, [])
+  const delays = timers.mock.calls.map(call => call.arguments[1])
+  t.mock.restoreAll() // the connections of earlier tests also use the clock and timers
+  await sleeping
+  assert.deepEqual(delays, [0])
+})

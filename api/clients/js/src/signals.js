@@ -49,7 +49,8 @@ export async function sleepUntil(time, signals) {
         unsubscribe()
         resolve(undefined)
       }
-      const timer = setTimeout(wake, Math.min(time - performance.now(), MAX_TIMER_DELAY))
+      const timeLeft = Math.max(time - performance.now(), 0) // Node.js warns about a negative delay
+      const timer = setTimeout(wake, Math.min(timeLeft, MAX_TIMER_DELAY))
       const unsubscribe = onAbort(signals, wake)
     })
   }
