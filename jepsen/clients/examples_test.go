@@ -73,7 +73,7 @@ func TestExamples_JavaScript(t *testing.T) {
 		imports, body, _ := strings.Cut(readme[0], " from 'henge-client'")
 		code := fmt.Sprintf("const%s = require('henge-client')\nasync function main() {%s}\nmain()", strings.TrimPrefix(imports, "import"), body)
 
-		// Without the flag, Node.js 20.19 and later would load the ES modules.
+		// Without the flag, Node.js would load the ES modules instead of the build that Jest needs.
 		cmd := scriptCommand(t, "js", code)
 		script := strings.TrimSuffix(cmd.Args[1], ".mjs") + ".cjs"
 		must.Do(t, os.Rename(cmd.Args[1], script))

@@ -49,8 +49,8 @@ var scriptLanguages = map[string]scriptLanguage{
 	"asyncio": python, // through henge.aio
 	"js": {
 		directory: "js", interpreter: "node", extension: ".mjs", source: ".", installed: "node_modules/henge-client",
-		requirements: "Node.js 20",
-		probe:        []string{"-e", "[].toSorted()"},
+		requirements: "Node.js 26",
+		probe:        []string{"-e", "process.exitCode = Number(parseInt(process.versions.node) < 26)"},
 	},
 }
 

@@ -20,8 +20,8 @@ const MAX_POLL_DELAY = 500
 // A contender that gives up waits this long for a request that may leave a claim.
 const WITHDRAWAL_TIMEOUT = 2000
 
-// A static import would keep the package from loading in a browser. Node.js has getBuiltinModule since 20.16, and the
-// edge runtime of Next.js has one that throws.
+// A static import would keep the package from loading in a browser. The edge runtime of Next.js has a
+// getBuiltinModule that throws, and other runtimes that imitate Node.js may have none.
 const asyncHooks = IS_BROWSER ? undefined : Reflect.get(globalThis, 'process').getBuiltinModule?.('node:async_hooks')
 /** Holds the contenders whose work has started the running code. */
 const enclosingLocks = asyncHooks && new asyncHooks.AsyncLocalStorage()
