@@ -124,6 +124,7 @@ func TestEnsureIndex_EmbedOption(t *testing.T) {
 // An index in which Go would give every open ticket the year 1 is rejected. With omitzero or a pointer, it lists only the
 // closed ticket, and has no warning.
 func TestEnsureIndex_UnsetTimes(t *testing.T) {
+	//nolint:modernize // the ineffective omitempty is the mistake under test
 	type ticket struct {
 		Queue    string
 		Filled   time.Time  `json:"filled,omitempty"`

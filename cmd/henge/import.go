@@ -158,22 +158,10 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	}
 	defer func() { err = errors.Join(err, failures.close()) }()
 
-	if f.input.Format == records.Export && write.TTL == 0 && write.ExpiresAt.IsZero() {
-		write.TTL = request.NoTTL // a record without an expiry must not get the bucket's default TTL
-	}
 	tally := &records.Tally{Started: time.Now()}
-	keys := &records.KeyCounter{}
-	opts := records.ImportOptions{Keys: keys, Concurrency: f.inFlight, RetryTimeout: f.retryTimeout, Write: write, RunID: rand.Text(), Failed: failures.add}
-	if f.input.Format == records.Export {
-		// If the policy is unknown, the puts report the cause, or reject the documents that they cannot store.
-		policy, _ := bucket.Policy(cmd.Context())
-		opts.Documents = policy == ring.PolicyMerge
-	}
-	if f.verify {
-		opts.Ledger = &records.Ledger{}
-	}
+	opts := f.importOptions(cmd.Context(), bucket, write)
+	opts.Failed = failures.add
 	if f.keepLatest {
-		opts.KeepLatest = &records.ResolvedKeys{}
 		defer opts.KeepLatest.Report(a.warn)
 	}
 
@@ -196,12 +184,12 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		return in.wrapOpenError(err)
 	}
 
-	s := importSummary{Counts: tally.Counts(), PerSecond: tally.Counts().Rate(), Complete: err == nil, Replaced: keys.Repeats, Repeats: keys.Examples}
+	s := importSummary{Counts: tally.Counts(), PerSecond: tally.Counts().Rate(), Complete: err == nil, Replaced: opts.Keys.Repeats, Repeats: opts.Keys.Examples}
 	if s.Complete {
 		s.NextPage = dec.NextPageField()
 	}
-	if keys.Exact() {
-		s.Keys = keys.Distinct
+	if opts.Keys.Exact() {
+		s.Keys = opts.Keys.Distinct
 	}
 	if f.verify && (err == nil || errors.Is(err, exit.ErrInterrupted)) {
 		// Read back the records that were acknowledged, even if the import was interrupted.
@@ -213,6 +201,28 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		a.warnOfIndexes(cmd.Context(), &f.bucketTarget, "")
 	}
 	return errors.Join(a.printer().Result(s, s.writeText), s.exitError(err))
+}
+
+// importOptions returns the options with which the flags import into the bucket.
+func (f *importFlags) importOptions(ctx context.Context, bucket *client.Bucket, write request.WriteOptions) records.ImportOptions {
+	opts := records.ImportOptions{Keys: &records.KeyCounter{}, Concurrency: f.inFlight, RetryTimeout: f.retryTimeout, Write: write, RunID: rand.Text()}
+	if f.input.Format == records.Export {
+		if write.TTL == 0 && write.ExpiresAt.IsZero() {
+			opts.Write.TTL = request.NoTTL // a record without an expiry must not get the bucket's default TTL
+		}
+
+		// If the policy is unknown, the puts report the cause, or reject the documents that they cannot store.
+		policy, _ := bucket.Policy(ctx)
+		opts.Documents = policy == ring.PolicyMerge
+	}
+
+	if f.verify {
+		opts.Ledger = &records.Ledger{}
+	}
+	if f.keepLatest {
+		opts.KeepLatest = &records.ResolvedKeys{}
+	}
+	return opts
 }
 
 func formatImportProgress(c records.Counts) string {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 const (
@@ -68,7 +67,12 @@ func Hold(ctx context.Context, o HoldOptions) (release func() error, err error) 
 	roundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var rounds sync.WaitGroup
 	rounds.Go(func() {
-		for clock.Sleep(roundCtx, clock.System{}, holdInterval) == nil {
+		for {
+			select {
+			case <-roundCtx.Done():
+				return
+			case <-time.After(holdInterval):
+			}
 			_ = h.holdAll(roundCtx) // the next round repeats it, and release reports the last
 		}
 	})
