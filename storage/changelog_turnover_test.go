@@ -81,7 +81,7 @@ func TestTurnover_SlowClockKeepsStartBeyondBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &rolloutStore{Store: openTestStore(t, vfs.NewMem(), Options{}), t: t}
 		start := causal.StampOf(time.Now().Add(time.Hour))
-		saved := turnover{Members: []ring.NodeID{s.NodeID(), 101, 102}, Replicas: 3, replacements: replacements{CompleteSince: start}}
+		saved := turnover{Members: []ring.NodeID{s.NodeID(), 101, 102}, Replicas: 3, CompleteSince: start}
 		must.Do(t, s.Meta.put(t.Context(), metaTurnover, must.Get(json.Marshal(saved))(t)))
 
 		for _, others := range [][]ring.NodeID{{101, 102, 103}, {104, 105}} {

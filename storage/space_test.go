@@ -222,7 +222,7 @@ func TestSpace_CheckedPeriodicallyAndAfterBurst(t *testing.T) {
 	must.SkipUnlessLong(t)
 	r := &fakeSpace{}
 	r.free.Store(1000)
-	c := &manualClock{manualTimers: manualTimers{mu: make(chan struct{}, 1)}}
+	c := &manualClock{mu: make(chan struct{}, 1)}
 	s := openTestStore(t, vfs.NewMem(), Options{Clock: c, Space: r.usage, LowWater: 100, FullWater: 20})
 	s.WAL.stop() // leaves only the timers of the space checks
 	r.free.Store(50)

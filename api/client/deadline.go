@@ -102,10 +102,11 @@ func (p attemptParams) addHeaders(o *operation, add func(name, value string)) {
 // newAttempt returns the state of an attempt that is about to be sent to n.
 func (cl *call) newAttempt(n *node) attemptState {
 	now := cl.c.now()
-	t := attemptState{node: n, maxSample: cl.maxSample(), attemptParams: attemptParams{
+	t := attemptState{
+		node: n, maxSample: cl.maxSample(),
 		began: now, left: cl.timeLeft(), isRetry: cl.op.isRetry || cl.mayHaveWritten(),
 		sendsDeadline: cl.op.writesKeys() && cl.c.maxAttempts > 1,
-	}}
+	}
 
 	reading := &n.clock
 	if reading.ageAt(now) >= maxNodeReadingAge {

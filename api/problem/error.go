@@ -53,10 +53,10 @@ func Decode(status int, contentType string, body []byte) *Error {
 	media, _, err := mime.ParseMediaType(contentType)
 	isProblem := err == nil && media == ContentType && json.Unmarshal(body, &e.Problem) == nil
 	if !isProblem || e.Code == "" {
-		return &Error{Problem: Problem{
+		return &Error{
 			Title: http.StatusText(status), Status: status, Outcome: request.Unknown,
 			Retryable: status >= http.StatusInternalServerError && status != http.StatusNotImplemented, Detail: plainTextDetail(status, media, body),
-		}}
+		}
 	}
 	e.Status = status
 	return As(e.Problem)
@@ -108,7 +108,7 @@ func As(p Problem) *Error {
 
 // Bare is like Decode for a HEAD response, which has no body. code is the value of the Henge-Problem header.
 func Bare(status int, code string) *Error {
-	e := &Error{Problem: Problem{Title: http.StatusText(status), Status: status, Code: code, Outcome: request.None}}
+	e := &Error{Title: http.StatusText(status), Status: status, Code: code, Outcome: request.None}
 	e.cause = sentinelOf(code)
 	if e.cause == nil {
 		e.Retryable = status >= http.StatusInternalServerError

@@ -95,7 +95,7 @@ func (u *UnsupportedCommands) add(bucket, command string) (count int64, shouldLo
 			return 0, false
 		}
 		i = len(u.entries)
-		u.entries = append(u.entries, unsupportedEntry{UnsupportedCommand: request.UnsupportedCommand{Bucket: bucket, Command: command}})
+		u.entries = append(u.entries, unsupportedEntry{Bucket: bucket, Command: command})
 	}
 
 	e := &u.entries[i]

@@ -232,7 +232,7 @@ type adviceCluster struct {
 }
 
 func startAdviceCluster(t *testing.T, members int) *adviceCluster {
-	c := &adviceCluster{testShell: testShell{t: t}, memory: henge.NewMemory(members), nodes: make(map[string]*henge.Node), dir: filepath.Join(t.TempDir(), "backups")}
+	c := &adviceCluster{t: t, memory: henge.NewMemory(members), nodes: make(map[string]*henge.Node), dir: filepath.Join(t.TempDir(), "backups")}
 	t.Cleanup(func() {
 		for _, node := range c.nodes {
 			must.Do(t, node.Close())

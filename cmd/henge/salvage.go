@@ -73,7 +73,7 @@ type salvageFunc func(*client.Client, context.Context, request.SalvageOptions) (
 // withSalvageScan makes cmd apply the given function to the node's quarantined data (data taken out of service, for
 // example after a start from an old disk image), and adds the flags that filter that data.
 func (a *app) withSalvageScan(cmd *cobra.Command, scan salvageFunc, verb string) *cobra.Command {
-	f := salvageFlags{clusterFlags: clusterFlags{singleNode: true}}
+	f := salvageFlags{singleNode: true}
 	f.withClient(cmd, func(ctx context.Context, c *client.Client, _ []string) error {
 		return a.runSalvage(ctx, c, &f, scan, verb)
 	})
@@ -85,7 +85,7 @@ func (a *app) withSalvageScan(cmd *cobra.Command, scan salvageFunc, verb string)
 }
 
 func (a *app) salvageDiscard() *cobra.Command {
-	f := salvageFlags{clusterFlags: clusterFlags{singleNode: true}}
+	f := salvageFlags{singleNode: true}
 	cmd := f.withClient(&cobra.Command{
 		Use:     "discard --set N",
 		Short:   "Permanently delete a quarantined set",
@@ -110,7 +110,7 @@ func (a *app) salvageDiscard() *cobra.Command {
 }
 
 func (a *app) salvageOpen() *cobra.Command {
-	f := salvageFlags{clusterFlags: clusterFlags{singleNode: true}}
+	f := salvageFlags{singleNode: true}
 	cmd := f.withClient(&cobra.Command{
 		Use:   "open",
 		Short: "Serve quarantined partitions whose other replicas are permanently lost",

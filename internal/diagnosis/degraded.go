@@ -86,7 +86,7 @@ func (vb *verdictBuilder) findOverloaded() (found []grayFailure) {
 		if n.Status == nil || n.Status.Overload == nil {
 			continue
 		}
-		found = append(found, grayFailure{Degraded: request.Degraded{Node: n.ID, Condition: request.ConditionOverloaded}})
+		found = append(found, grayFailure{Node: n.ID, Condition: request.ConditionOverloaded})
 		names = append(names, n.Name)
 		total.Queued += n.Status.Overload.Queued
 		total.Rejected += n.Status.Overload.Rejected
@@ -128,7 +128,7 @@ func (vb *verdictBuilder) findLongestLink() []grayFailure {
 		return nil
 	}
 	return []grayFailure{{
-		Degraded: request.Degraded{Node: longest.Node, Condition: request.ConditionLongLink, Latency: longest.RoundTrip},
+		Node: longest.Node, Condition: request.ConditionLongLink, Latency: longest.RoundTrip,
 		clause: fmt.Sprintf("a round trip between %s and %s takes %s, too long for the request timeout of %s",
 			from, vb.local.Members[to].Name, formatLatency(longest.RoundTrip), vb.timeout()),
 		remedy: "Fix the network or, if the distance is intended, raise the request timeout:",

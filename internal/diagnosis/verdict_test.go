@@ -152,9 +152,9 @@ func TestVerdict_Incidents(t *testing.T) {
 		text, why string
 		todo      []string // text and command of each step
 	}{
-		"healthy cluster": {incident{testCluster: testCluster{nodes: 3}}, served, "Any node may be switched off.", nil},
+		"healthy cluster": {incident{nodes: 3}, served, "Any node may be switched off.", nil},
 		"a node dies": {
-			incident{testCluster: testCluster{nodes: 3, down: down(3)}}, served, "n3 has been down since 03:04. If one more fails, no key can be read or written.",
+			incident{nodes: 3, down: down(3)}, served, "n3 has been down since 03:04. If one more fails, no key can be read or written.",
 			[]string{"Start n3 again: it will catch up on missed writes.", "If n3 is permanently lost, start a new node that joins the others, then check the status again."},
 		},
 		"a node dies, and a new one waits": {
@@ -163,11 +163,11 @@ func TestVerdict_Incidents(t *testing.T) {
 			[]string{"Start n3 again: it will catch up on missed writes.", "If n3 is permanently lost, replace it with a waiting node: henge layout stage replace n3 n4 --expel && henge layout apply"},
 		},
 		"a node of four dies": {
-			incident{testCluster: testCluster{nodes: 4, down: down(3)}}, served, "n3 has been down since 03:04. If one more fails, " + noMajority,
+			incident{nodes: 4, down: down(3)}, served, "n3 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{again, "If n3 is permanently lost, move the data to the remaining nodes: henge layout stage remove n3 --expel && henge layout apply"},
 		},
 		"two of four nodes are down": {
-			incident{testCluster: testCluster{nodes: 4, down: down(2, 3)}}, "All keys can be read and written, but " + noMajority,
+			incident{nodes: 4, down: down(2, 3)}, "All keys can be read and written, but " + noMajority,
 			"n2 and n3 have been down since 03:04. If one more fails, no key can be read or written. Layout, buckets, tokens and settings cannot be changed: 3 of 4 voters must agree.",
 			[]string{
 				"Start n2 and n3 again: they will catch up on missed writes.",
@@ -366,7 +366,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			[]string{"n1 waits to be added: henge layout stage add 00000000000000ab && henge layout apply"},
 		},
 		"a majority is lost": {
-			incident{testCluster: testCluster{nodes: 3, down: down(2, 3)}},
+			incident{nodes: 3, down: down(2, 3)},
 			"No key can be read or written: n2 and n3 have been down since 03:04.",
 			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{

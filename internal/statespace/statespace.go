@@ -110,7 +110,7 @@ func (m Model[S]) Explore() Result {
 		return Result{States: states}
 	}
 
-	s := &search[S]{Model: m, Result: Result{Findings: map[Verdict]*Finding{}}, depths: map[uint64]int{}}
+	s := &search[S]{Model: m, Findings: map[Verdict]*Finding{}, depths: map[uint64]int{}}
 	s.visit(m.Initial)
 	return s.Result
 }

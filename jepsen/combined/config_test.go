@@ -76,7 +76,7 @@ func drawConfig(seed uint64, forced preset) config { return drawShapedConfig(see
 
 func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	r := draw.NewRand(seed, "config")
-	c := config{Config: features.Config{Seed: seed, Enabled: make(map[string]bool), Length: runLength}, minRoundTrip: 5 * time.Millisecond}
+	c := config{Seed: seed, Enabled: make(map[string]bool), Length: runLength, minRoundTrip: 5 * time.Millisecond}
 
 	// Each name has its own generator, so that a new feature does not change which others a seed uses.
 	chances := maps.Clone(traitChances)

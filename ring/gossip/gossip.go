@@ -155,10 +155,8 @@ func Open(ctx context.Context, o Options) (*Gossip, error) {
 		opts: o, log: o.Logger, changed: make(chan struct{}, 1), announce: make(chan struct{}, 1),
 		members: make(map[string]member), seenAddrs: make(map[string]bool),
 		progress: seedProgress{responded: make(map[string]bool), untried: withoutAddr(o.Seeds, o.Bind)},
-		peerFilter: peerFilter{
-			cluster: o.Self.Cluster, seeds: withoutAddr(o.Seeds, o.Bind),
-			foreign: make(map[string]foreignAddr), deadSince: make(map[string]time.Time),
-		},
+		cluster:  o.Self.Cluster, seeds: withoutAddr(o.Seeds, o.Bind),
+		foreign: make(map[string]foreignAddr), deadSince: make(map[string]time.Time),
 	}
 	g.self.Store(&o.Self)
 	if err := checkMetaSize(o.Self); err != nil {

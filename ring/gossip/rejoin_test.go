@@ -185,7 +185,7 @@ func TestSampleAddrs_Uniform(t *testing.T) {
 func TestRejoin_SeenAddrsAreBounded(t *testing.T) {
 	g := &Gossip{
 		members: map[string]member{}, seenAddrs: map[string]bool{}, changed: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler),
-		peerFilter: peerFilter{deadSince: map[string]time.Time{}},
+		deadSince: map[string]time.Time{},
 	}
 	for i := range 2 * maxSeenAddrs {
 		n := &memberlist.Node{Name: "n", Addr: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: 7422}

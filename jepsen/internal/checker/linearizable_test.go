@@ -82,10 +82,9 @@ func TestLinearizable_NamesStaleRead(t *testing.T) {
 func TestLinearizable_ManyConcurrentWrites(t *testing.T) {
 	const puts = 30
 	newOp := func(f history.F, value string, invoked, returned int) *registerOp {
-		return &registerOp{Pair: history.Pair{
+		return &registerOp{
 			Invoke: history.Op{F: f, Value: value, Index: invoked},
-			End:    history.Op{Type: history.OK, Values: []string{value}, Index: returned},
-		}}
+			End:    history.Op{Type: history.OK, Values: []string{value}, Index: returned}}
 	}
 
 	for _, found := range [][]string{{"0"}, nil} {
@@ -112,7 +111,7 @@ func TestLinearizable_ManyUnknownWrites(t *testing.T) {
 		if i%3 == 2 {
 			invoke.F = history.Renew
 		}
-		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: history.Op{Type: history.Info}}})
+		ops = append(ops, &registerOp{Invoke: invoke, End: history.Op{Type: history.Info}})
 	}
 
 	read := history.Pair{
@@ -132,7 +131,7 @@ func TestLinearizable_OneUnknownRenewalIsNeeded(t *testing.T) {
 	var ops []*registerOp
 	add := func(invoke, end history.Op) {
 		invoke.Index, end.Index = 2*len(ops), 2*len(ops)+1
-		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: end}})
+		ops = append(ops, &registerOp{Invoke: invoke, End: end})
 	}
 	unknown, ok := history.Op{Type: history.Info}, history.Op{Type: history.OK}
 
@@ -202,7 +201,7 @@ func drawRegisterOps(r *rand.Rand, kinds []history.F) (ops []*registerOp, end in
 			response.Err = "precondition_failed"
 		}
 
-		if op := (&registerOp{Pair: history.Pair{Invoke: invoke, End: response}}); op.isRelevant() {
+		if op := (&registerOp{Invoke: invoke, End: response}); op.isRelevant() {
 			ops = append(ops, op)
 		}
 	}
@@ -235,7 +234,7 @@ func TestLinearizable_BurstBetweenIndirectObservations(t *testing.T) {
 	var ops []*registerOp
 	add := func(invoked, returned int, invoke, end history.Op) {
 		invoke.Index, end.Index = invoked, returned
-		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: end}})
+		ops = append(ops, &registerOp{Invoke: invoke, End: end})
 	}
 	ok := history.Op{Type: history.OK}
 

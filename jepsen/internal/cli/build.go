@@ -83,7 +83,7 @@ func (a *app) newSimulator(ctx context.Context, o simOptions) (*simulator, error
 		return nil, err
 	}
 
-	s := &simulator{Simulator: simulate.Simulator{Binary: o.binary, Test: test, Dir: o.out, All: o.all, Timeout: o.timeout}}
+	s := &simulator{Binary: o.binary, Test: test, Dir: o.out, All: o.all, Timeout: o.timeout}
 	s.warnUnpatched = sync.OnceFunc(func() {
 		a.logf("warning: seeds may not replay to the same history, because %s has the ordinary Go runtime; compile it with jepsen build", s.Binary)
 	})

@@ -115,7 +115,7 @@ func (s *scenario) startMixedLoad(o workload.Options) error {
 	}
 	s.clients = append(s.clients, aware)
 	o.Clients /= 2
-	s.startLoad(o, &balancedNode{Remote: workload.Remote{Client: aware}, name: goClient})
+	s.startLoad(o, &balancedNode{Client: aware, name: goClient})
 	s.startLoad(o, s.nodes...)
 	return nil
 }

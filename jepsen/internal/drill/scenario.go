@@ -141,7 +141,7 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 // addNode adds a node and its client to the load balancer's rotation.
 func (s *scenario) addNode(name string, c *client.Client) {
 	s.clients = append(s.clients, c)
-	s.nodes = append(s.nodes, &balancedNode{Remote: workload.Remote{Client: c}, name: name})
+	s.nodes = append(s.nodes, &balancedNode{Client: c, name: name})
 	for i, n := range s.nodes {
 		n.next = s.nodes[(i+1)%len(s.nodes)]
 	}

@@ -131,8 +131,8 @@ func TestLiveness_FaultsExcuseOnlyCallsThatNeedThem(t *testing.T) {
 // newCall returns a strict put that begins at 100 seconds.
 func newCall(node string, ended float64, code string) *Call {
 	return &Call{
-		Request: Request{Node: node, Began: seconds(100), Ended: seconds(ended), Code: code, Quorums: StrongQuorums},
-		Ops:     []*Operation{{F: history.Put, Bucket: LWWBucket, Key: "k"}}, Deadline: seconds(110),
+		Node: node, Began: seconds(100), Ended: seconds(ended), Code: code, Quorums: StrongQuorums,
+		Ops: []*Operation{{F: history.Put, Bucket: LWWBucket, Key: "k"}}, Deadline: seconds(110),
 	}
 }
 

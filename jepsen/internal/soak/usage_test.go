@@ -23,7 +23,7 @@ func TestSeries_IsFlat(t *testing.T) {
 		"linear growth":    {func(i int) float64 { return 100 + float64(i) }, false},
 		"permanent step":   {func(i int) float64 { return 100 + 20*float64(i/25) }, false},
 	} {
-		if u := (&Series{gauge: gauge{slack: 5}, quarters: series(test.at)}); u.IsFlat() != test.want {
+		if u := (&Series{slack: 5, quarters: series(test.at)}); u.IsFlat() != test.want {
 			t.Errorf("%s: IsFlat = %v for medians %v and %v", name, u.IsFlat(), u.Median(1), u.Median(3))
 		}
 	}

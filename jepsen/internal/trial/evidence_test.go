@@ -15,7 +15,7 @@ import (
 
 func TestFaultIntervals_PairsSteps(t *testing.T) {
 	step := func(at time.Duration, do nemesis.Kind, node, description string) executedStep {
-		return executedStep{Step: nemesis.Step{Do: do, Node: node, Words: description}, at: at, endedAt: at + 1}
+		return executedStep{Do: do, Node: node, Words: description, at: at, endedAt: at + 1}
 	}
 	got := faultIntervals([]executedStep{
 		step(1, nemesis.Kill, "n1", "n1 dies"),

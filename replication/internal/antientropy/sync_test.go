@@ -399,7 +399,7 @@ func TestPush_ReportsEveryError(t *testing.T) {
 		for i, k := range keys {
 			n.Put(k, object(write(uint64(i+1), 1, "v")))
 		}
-		m := &syncSession{syncer: n.syncer, replicaPair: replicaPair{node: env.nodes[1].ID}, state: n.ClusterState()}
+		m := &syncSession{syncer: n.syncer, node: env.nodes[1].ID, state: n.ClusterState()}
 		err := m.pushObjects(keys)
 		for _, k := range keys {
 			if err == nil || !strings.Contains(err.Error(), "no space for "+k.Key) {

@@ -58,7 +58,7 @@ func TestCluster_RemovalObstacles(t *testing.T) {
 
 // Of two new processes with one name, only the later is added.
 func TestCluster_AddsNameOnce(t *testing.T) {
-	c := Cluster{View: View{State: must.Get(firstState(3))(t)}, Candidates: []ring.Member{newMember(5, 4), newMember(4, 4)}}
+	c := Cluster{State: must.Get(firstState(3))(t), Candidates: []ring.Member{newMember(5, 4), newMember(4, 4)}}
 	if d := c.Decide(); len(d.Steps) != 1 || d.Steps[0].Node != 5 {
 		t.Errorf("the decision is %+v", d)
 	}

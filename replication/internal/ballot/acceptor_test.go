@@ -100,7 +100,7 @@ func (w *racer) step(r *rand.Rand, nodes []*node) {
 
 func runRandomRace(r *rand.Rand) (winners map[string]bool, merged node) {
 	nodes := []*node{{id: 1}, {id: 2}, {id: 3}}
-	racers := []*racer{{write: write{name: "X"}}, {write: write{name: "Y"}}, {write: write{name: "Z"}}}
+	racers := []*racer{{name: "X"}, {name: "Y"}, {name: "Z"}}
 	winners = map[string]bool{}
 
 	for range 60 {

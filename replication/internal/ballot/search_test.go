@@ -76,7 +76,7 @@ type raceAttempt struct {
 	phase attemptPhase
 }
 
-func (a *raceAttempt) fail() { *a = raceAttempt{write: write{name: a.name}} }
+func (a *raceAttempt) fail() { *a = raceAttempt{name: a.name} }
 
 type raceState struct {
 	nodes      [3]node
@@ -181,7 +181,7 @@ func (r *raceState) prepare(name string, at, peer, millis int) *raceState {
 		acceptor.current[testKey] = slices.Clone(acceptor.current[testKey])
 	}
 
-	a := raceAttempt{write: write{name: name}, at: at, phase: phasePrepared}
+	a := raceAttempt{name: name, at: at, phase: phasePrepared}
 	a.begin(&next.nodes[at], millis)
 	if a.prepare(&next.nodes[peer]) != nil {
 		a.fail()

@@ -176,9 +176,9 @@ func (h *Health) SyncMembers(state *ring.State) {
 		switch record := h.nodes[m.ID]; {
 		case m.ID == h.opts.Self:
 		case h.opts.IsStandalone:
-			h.nodes[m.ID] = &nodeRecord{Node: Node{Peer: peer, Reason: reasonStandalone, Since: h.created, activity: new(activityLog)}}
+			h.nodes[m.ID] = &nodeRecord{Peer: peer, Reason: reasonStandalone, Since: h.created, activity: new(activityLog)}
 		case record == nil:
-			record = &nodeRecord{Node: Node{Peer: peer, Up: true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog)}}
+			record = &nodeRecord{Peer: peer, Up: true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog)}
 			h.nodes[m.ID] = record
 			h.startProbingLocked(record, ProbeTimeout)
 		case !record.InGossip && record.Peer.Nonce == 0:
@@ -285,7 +285,7 @@ func (h *Health) syncWithGossip() {
 func (h *Health) observePeerLocked(p ring.Peer, peers []ring.Peer) {
 	record := h.nodes[p.ID]
 	if record == nil {
-		record = &nodeRecord{Node: Node{Up: true, activity: new(activityLog)}}
+		record = &nodeRecord{Up: true, activity: new(activityLog)}
 		h.nodes[p.ID] = record
 	}
 	if record.Peer.Nonce != p.Nonce {

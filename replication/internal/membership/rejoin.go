@@ -124,7 +124,7 @@ func (n *Node) MarkIfLeft() {
 	}
 
 	action := admin.DecideAfterLeave(n.opts.Ctx, n.parts.Operator, automanage.Self{
-		View: automanage.View{State: state}, LeavesOnShutdown: n.opts.LeaveOnShutdown, WasLeavingAtStart: n.wasLeavingAtStart.Load(),
+		State: state, LeavesOnShutdown: n.opts.LeaveOnShutdown, WasLeavingAtStart: n.wasLeavingAtStart.Load(),
 	})
 	if action == automanage.KeepWaiting {
 		return

@@ -223,14 +223,14 @@ func TestTally_SingleSet(t *testing.T) {
 		met, lost bool
 		short     int
 	}{
-		"no responses yet":                     {setCount{Need: Need{Quorum: 2}, pending: 3}, false, false, 0},
-		"quorum met":                           {setCount{Need: Need{Quorum: 2}, ok: 2, pending: 1}, true, false, 0},
-		"one unresponsive, the others suffice": {setCount{Need: Need{Quorum: 2}, ok: 1, pending: 1, unresponsive: 1, spare: 2}, false, false, 0},
-		"one unresponsive, a spare is needed":  {setCount{Need: Need{Quorum: 2}, ok: 1, unresponsive: 1, spare: 2}, false, false, 1},
-		"two unresponsive":                     {setCount{Need: Need{Quorum: 3}, ok: 1, unresponsive: 2, spare: 1}, false, false, 2},
-		"unresponsive node may still respond":  {setCount{Need: Need{Quorum: 2}, ok: 1, unresponsive: 1}, false, false, 1},
-		"too few nodes remain":                 {setCount{Need: Need{Quorum: 2}, ok: 1}, false, true, 1},
-		"pending responses cannot suffice":     {setCount{Need: Need{Quorum: 3}, ok: 1, pending: 1}, false, true, 1},
+		"no responses yet":                     {setCount{Quorum: 2, pending: 3}, false, false, 0},
+		"quorum met":                           {setCount{Quorum: 2, ok: 2, pending: 1}, true, false, 0},
+		"one unresponsive, the others suffice": {setCount{Quorum: 2, ok: 1, pending: 1, unresponsive: 1, spare: 2}, false, false, 0},
+		"one unresponsive, a spare is needed":  {setCount{Quorum: 2, ok: 1, unresponsive: 1, spare: 2}, false, false, 1},
+		"two unresponsive":                     {setCount{Quorum: 3, ok: 1, unresponsive: 2, spare: 1}, false, false, 2},
+		"unresponsive node may still respond":  {setCount{Quorum: 2, ok: 1, unresponsive: 1}, false, false, 1},
+		"too few nodes remain":                 {setCount{Quorum: 2, ok: 1}, false, true, 1},
+		"pending responses cannot suffice":     {setCount{Quorum: 3, ok: 1, pending: 1}, false, true, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			all := tally{serving: tc.serving}
@@ -251,7 +251,7 @@ func TestTally_SingleSet(t *testing.T) {
 func TestRound_WorstSetWithoutRebalance(t *testing.T) {
 	r := Round{Serving: Need{Quorum: 2, Target: 3}}
 	for range 3 {
-		r.AddCall(&Call{Member: Member{In: InServing}, State: OK})
+		r.AddCall(&Call{In: InServing, State: OK})
 	}
 	if need, got := r.WorstSetCounts(); need != 2 || got != 3 {
 		t.Errorf("%d of %d needed replicas, want 3 of 2", got, need)

@@ -147,8 +147,8 @@ func TestDriver_BatchesSmallPartitions(t *testing.T) {
 		want   int
 	}{
 		"first batch in progress": {Report{StateVersion: 5}, 0},
-		"large partitions":        {Report{StateVersion: 5, Copied: copied, Progress: Progress{Received: 10, Fetched: 1 << 30}}, 2 * maxCopiesPerNode},
-		"small partitions":        {Report{StateVersion: 5, Copied: copied, Progress: Progress{Received: 10, Fetched: 1 << 10}}, maxCopiesPerNode + maxSmallCopiesPerNode},
+		"large partitions":        {Report{StateVersion: 5, Copied: copied, Received: 10, Fetched: 1 << 30}, 2 * maxCopiesPerNode},
+		"small partitions":        {Report{StateVersion: 5, Copied: copied, Received: 10, Fetched: 1 << 10}, maxCopiesPerNode + maxSmallCopiesPerNode},
 	} {
 		v := clusterView{state: state, up: func(ring.NodeID) bool { return true }, reports: map[ring.NodeID]*Report{a: {StateVersion: 5}, b: &tc.report}}
 		if got := len(v.readyMoves()); got != tc.want {

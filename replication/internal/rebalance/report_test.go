@@ -137,7 +137,7 @@ func TestReport_IncludesRecentFailure(t *testing.T) {
 }
 
 func TestReport_RejectsNegativeCounts(t *testing.T) {
-	good := Report{Hints: 1, Progress: Progress{Fetched: 5}, Space: Space{Known: true, Free: 7}}
+	good := Report{Hints: 1, Fetched: 5, Space: Space{Known: true, Free: 7}}
 	if !good.isValid() {
 		t.Errorf("valid report rejected: %+v", good)
 	}

@@ -78,7 +78,7 @@ func (w *Writer) renew(e *entry, expiry int64) {
 // A write that keeps the expiry copies it, so that its entries still expire if they survive a concurrent delete. The
 // copy has the original's timestamp, and so loses against any renewal that this replica has missed.
 func (d *Document) newExpiryEntry(w *Writer, live []causal.Sibling) causal.Sibling {
-	s := w.newEntry(entry{Sibling: causal.Sibling{ContentType: causal.ExpiryEntry}}).Sibling
+	s := w.newEntry(entry{ContentType: causal.ExpiryEntry}).Sibling
 
 	// Find when the document began, and when its expiry was set. A new document has had none since the key was deleted.
 	lifetimes := w.stored.Lifetimes()

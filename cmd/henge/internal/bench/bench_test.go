@@ -47,9 +47,8 @@ func (s *slowBucket) Get(_ context.Context, key string, _ request.ReadOptions) (
 
 // testOptions returns a load with the given percentage of reads.
 func testOptions(reads int) Options {
-	return Options{Load: loadgen.Load{
-		Clients: 4, Duration: 998 * time.Millisecond, Size: 10, Keys: 100, Workload: loadgen.Mix("mixed", reads), Seed: 1,
-	}}
+	return Options{
+		Clients: 4, Duration: 998 * time.Millisecond, Size: 10, Keys: 100, Workload: loadgen.Mix("mixed", reads), Seed: 1}
 }
 
 func TestRun_ReportsCountsAndLatencies(t *testing.T) {

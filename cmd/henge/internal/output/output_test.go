@@ -88,7 +88,7 @@ func sampleStatus() *Status {
 }
 
 func viewOf(s *request.Status) View {
-	return View{NodeView: request.NodeView{ID: s.Node, Name: s.Name, Status: s}}
+	return View{ID: s.Node, Name: s.Name, Status: s}
 }
 
 // diagnose sets the verdict from the status's views, for a cluster without buckets.

@@ -67,7 +67,7 @@ func TestStatus_StoppedNode(t *testing.T) {
 	first := &request.Status{Node: 1, Name: "n1", Document: ring.Name{Version: 3}, Members: []request.MemberStatus{
 		{ID: 1, Name: "n1", Health: "up"}, {ID: 2, Name: "n2", Health: "leaving", Reason: "shutting down", Since: sampleTime},
 	}}
-	s := Status{Now: sampleTime.Add(time.Hour), Views: []View{viewOf(first), {NodeView: request.NodeView{ID: 2, Name: "n2", Error: "connection refused"}}}}
+	s := Status{Now: sampleTime.Add(time.Hour), Views: []View{viewOf(first), {ID: 2, Name: "n2", Error: "connection refused"}}}
 	var b strings.Builder
 	must.Do(t, s.WriteText(&b))
 	if got := b.String(); !strings.Contains(got, "stopped since 03:04") || strings.Contains(got, "leaving") {
@@ -96,7 +96,7 @@ func unwrapText(text string) string { return strings.ReplaceAll(text, "\n  ", " 
 func TestStatus_ShowsForcedLayout(t *testing.T) {
 	s := quietStatus()
 	s.Views[0].Status.Forced = &ring.Forced{From: ring.Name{Version: 3}, At: 1_700_000_000_000, By: 1, Lost: []ring.NodeID{2, 9}}
-	s.Views = append(s.Views, viewOf(&request.Status{Name: "n2", Aside: []string{"e0.v4.ab12cd34"}, Kept: []request.KeptBucket{{Name: "late", Keys: 30}}}), View{NodeView: request.NodeView{Name: "n3", Error: "refused"}})
+	s.Views = append(s.Views, viewOf(&request.Status{Name: "n2", Aside: []string{"e0.v4.ab12cd34"}, Kept: []request.KeptBucket{{Name: "late", Keys: 30}}}), View{Name: "n3", Error: "refused"})
 	var b strings.Builder
 	if err := s.WriteText(&b); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func TestLateCall_Report(t *testing.T) {
 		"expensive call":           {LateCall{nodeLoad: silentNode, IsOverdue: true, expectsSlow: true}, ReportNothing},
 		"busy":                     {LateCall{nodeLoad: busyNode, IsOverdue: true}, ReportSuspect},
 		"busy, others have room":   {LateCall{nodeLoad: busyNode, IsOverdue: true, peersHaveRoom: true}, ReportDown},
-		"pause":                    {LateCall{nodeLoad: nodeLoad{sinceResponse: 100 * ms}, IsOverdue: true}, ReportDown},
+		"pause":                    {LateCall{sinceResponse: 100 * ms, IsOverdue: true}, ReportDown},
 		"saturated, pause":         {LateCall{nodeLoad: paused(299*ms, 100*ms), IsOverdue: true}, ReportSuspect},
 		"saturated, long pause":    {LateCall{nodeLoad: paused(300*ms, 100*ms), IsOverdue: true}, ReportDown},
 		"saturated, distant pause": {LateCall{nodeLoad: paused(399*ms, 200*ms), IsOverdue: true}, ReportSuspect},
@@ -50,10 +50,10 @@ func TestLateCall_YieldsSlot(t *testing.T) {
 		want bool
 	}{
 		"silent":                    {LateCall{nodeLoad: silentNode, isProbing: true, wasJustUp: true}, true},
-		"silent behind a queue":     {LateCall{nodeLoad: nodeLoad{isQueueing: true, sinceResponse: time.Hour}}, true},
+		"silent behind a queue":     {LateCall{isQueueing: true, sinceResponse: time.Hour}, true},
 		"backlog":                   {LateCall{nodeLoad: backloggedNode, age: time.Hour}, false},
 		"slow fsyncs":               {LateCall{nodeLoad: busyNode}, true},
-		"large call":                {LateCall{nodeLoad: nodeLoad{isLarge: true}}, false},
+		"large call":                {LateCall{isLarge: true}, false},
 		"busy, probe pending":       {LateCall{nodeLoad: busyNode, isProbing: true}, false},
 		"burst":                     {LateCall{nodeLoad: burst, isProbing: true, wasJustUp: true, age: busyTimeout - 1}, false},
 		"burst, old call":           {LateCall{nodeLoad: burst, isProbing: true, wasJustUp: true, age: busyTimeout}, true},

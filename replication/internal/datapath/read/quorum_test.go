@@ -28,7 +28,7 @@ func TestGet_RejectsResponseWithoutValues(t *testing.T) {
 func TestLease_QuarantinedDuringGet(t *testing.T) {
 	c := testcluster.New(t, testcluster.Options{Nodes: 3})
 	rp := &Path{Node: &datapath.Node{Peers: peers.New(peers.Options{Store: c.Nodes[0].Store, Clock: clock.System{}})}}
-	q := &Request{Route: placement.Route{Placement: placement.List{IsReplica: true}, Params: placement.Params{Quorum: 2}}, grantors: c.IDs(1)}
+	q := &Request{Placement: placement.List{IsReplica: true}, Params: placement.Params{Quorum: 2}, grantors: c.IDs(1)}
 	if !rp.canServeLocally(q) {
 		t.Fatal("the lease does not complete the read quorum")
 	}

@@ -36,7 +36,7 @@ func TestKeyOrder_MergePages(t *testing.T) {
 			}
 		}
 
-		k := &keyOrder{scanRequest: &scanRequest{Route: placement.Route{Placement: placement.List{State: state}}}}
+		k := &keyOrder{scanRequest: &scanRequest{Placement: placement.List{State: state}}}
 		k.options.Reverse = reverse
 		isRead := func(key string) bool { return slices.Index(keys, key) <= slices.Index(keys, string(k.after)) }
 

@@ -134,7 +134,7 @@ func (s *lifetimeSearch) describe(st lifetimeState) string {
 }
 
 func (s *lifetimeSearch) initial() lifetimeState {
-	st := lifetimeState{lifetimeFacts: lifetimeFacts{left: s.budget}}
+	st := lifetimeState{left: s.budget}
 
 	// Apply the prefix, also to the single server.
 	var o *causal.Object

@@ -42,7 +42,7 @@ func (wp *Path) awaitSingleReplica(ctx context.Context, w *Operation, local *loc
 	}
 
 	call := fanout.Call{
-		Call:    quorum.Call{Member: w.Placement.MemberFor(wp.Self), State: quorum.OK},
+		Member: w.Placement.MemberFor(wp.Self), State: quorum.OK,
 		Elapsed: wp.Clock.Now().Sub(started),
 	}
 	var acks fanout.PerCall[writeAck]
