@@ -23,7 +23,7 @@ func (op *Operator) loadCrashes(ctx context.Context) error {
 	if err == nil && raw != nil {
 		err = json.Unmarshal(raw, &crashes)
 	}
-	if crashes = op.onlyRecent(crashes); err == nil && op.opts.Store.Unclean() {
+	if crashes = op.onlyRecent(crashes); err == nil && op.opts.Store.Unclean() && !op.opts.ExpectsCrashes {
 		crashes = append(crashes[max(0, len(crashes)-maxRecordedCrashes+1):], op.opts.Clock.Now())
 		if raw, err = json.Marshal(crashes); err == nil {
 			err = op.opts.Store.Meta.Save(ctx, metaCrashes, raw)

@@ -171,7 +171,8 @@ func (c *cluster) appendProcess(i int) error {
 
 func (c *cluster) startProcess(i int) error {
 	n := c.nodes[i]
-	p, err := subprocess.Start(subprocess.Options{Path: c.opts.Executable, Args: append(slices.Clone(n.args), "--stop-at-eof"), Environ: c.opts.Environ, Log: n.Log()})
+	args := append(slices.Clone(n.args), "--stop-at-eof", "--expect-crashes") // only the user kills and restarts these nodes
+	p, err := subprocess.Start(subprocess.Options{Path: c.opts.Executable, Args: args, Environ: c.opts.Environ, Log: n.Log()})
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.Name, err)
 	}
