@@ -371,8 +371,6 @@ func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 
 // explainEnv is the interface through which admin.Explainer uses the rest of the node.
 type explainEnv struct {
-	*peers.Peers
-	*datapath.ClusterClock
 	reads *read.Path
 	gate  *Gate
 }
@@ -380,19 +378,19 @@ type explainEnv struct {
 var _ admin.Node = explainEnv{}
 
 // BeginRead admits a long-running request, and gives it the timeout that a get of the key would have.
-func (e explainEnv) BeginRead(ctx context.Context, bucket, key string) (readCtx context.Context, timeout time.Duration, end func(), err error) {
+func (e explainEnv) BeginRead(ctx context.Context, bucket, key string) (readCtx context.Context, get *read.Request, end func(), err error) {
 	var options request.ReadOptions
 	slot, err := e.gate.admit(ctx, e.gate.longRunning, bucket, &options.Timeout)
 	if err != nil {
-		return nil, 0, nil, err
+		return nil, nil, nil, err
 	}
 	q, err := e.reads.NewRequest(storage.Key{Bucket: bucket, Key: key}, options)
 	if err != nil {
 		slot.Release()
-		return nil, 0, nil, err
+		return nil, nil, nil, err
 	}
 	readCtx, cancel := slot.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
-	return readCtx, q.Params.Timeout, func() { cancel(); slot.Release() }, nil
+	return readCtx, q, func() { cancel(); slot.Release() }, nil
 }
 
 // scanEnv is the interface through which scans use the rest of the node.

@@ -126,6 +126,21 @@ func TestUpgrade_CommandsOfBothReleases(t *testing.T) {
 	c.runCommands("old-after-rise", c.previous, n3)
 }
 
+// A node of this version summarizes a document from the copies that replicas of the previous release have.
+func TestUpgrade_ExplainsPreviousReplicas(t *testing.T) {
+	t.Parallel()
+	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	n1 := c.Nodes()[0]
+	c.run(c.previous, "bucket", "create", "carts", "--policy", "merge")
+	c.run(c.previous, "merge", "alice", "-b", "carts", "--inc", "visits=2", "--w", "all")
+	c.roll(c.current, n1)
+
+	cluster.Eventually(t, time.Minute, "all replicas have the field", func() (bool, string) {
+		out := c.run(c.current, "explain", "alice", "-b", "carts", "--url", n1.URL, "--pinned")
+		return strings.Contains(out, "The key has a document with 1 field.\nEvery read returns this result."), out
+	})
+}
+
 // A backup chain of the previous release continues with the commands of both, in a mixed cluster and after a rollback. Once
 // the level has risen, the previous command rejects the directory instead of rewriting its manifest.
 func TestUpgrade_BackupChain(t *testing.T) {

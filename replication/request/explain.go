@@ -20,7 +20,87 @@ type Explanation struct {
 	Former     []ring.NodeID    `json:"former,omitempty"`   // the key's replicas before a rebalance, which still have its data
 	Preference []PreferenceNode `json:"preference"`         // the preference list, followed by any other new or former replicas during a layout change
 	Replicas   []ReplicaState   `json:"replicas"`           // each node's copy of the key
-	Answers    []WouldAnswer    `json:"answers"`            // what a read of the key would return, for each R from 1 to N
+	Answers    []WouldAnswer    `json:"answers"`            // what a read of the key would return, for each R that the bucket allows
+	Summary    *KeySummary      `json:"summary,omitempty"`  // what the key holds; nil if the responding node runs release 0.13.0
+}
+
+// KeySummary says what a key holds, which replicas are behind, and which reads are stale.
+type KeySummary struct {
+	// KeyContent is the merge of the copies and hints of all nodes that have responded. A get of all replicas returns it, once
+	// the hints have been delivered.
+	KeyContent
+
+	At     time.Time         `json:"at"`               // the cluster time at which expiries were evaluated
+	Text   string            `json:"text"`             // State as a sentence, followed by the replicas that have not responded
+	Reads  string            `json:"reads"`            // Explanation.Answers in sentences
+	Behind []OutdatedReplica `json:"behind,omitempty"` // the replicas whose own copy reads differently
+	Fields []FieldState      `json:"fields,omitempty"` // a document's fields, followed by those that only outdated replicas have
+}
+
+// KeyState classifies the result of a get.
+type KeyState string
+
+// The states of a key. A deleted or expired key becomes absent when its tombstone is collected.
+const (
+	KeyAbsent   KeyState = "absent"
+	KeyDeleted  KeyState = "deleted"
+	KeyExpired  KeyState = "expired"
+	KeyValue    KeyState = "value"
+	KeySiblings KeyState = "siblings"
+	KeyDocument KeyState = "document"
+	KeyUnknown  KeyState = "unknown" // no replica has responded, and no fallback has a hint
+)
+
+// KeyContent is what a get returns from a set of copies.
+type KeyContent struct {
+	State  KeyState     `json:"state"`            // classifies the result
+	Values []ValueState `json:"values,omitempty"` // the siblings, or the one document
+}
+
+// MaxExplainedBytes is the total size up to which a KeyContent includes the data of its values.
+const MaxExplainedBytes = 64 << 10
+
+// ValueState is a Sibling in an Explanation.
+type ValueState struct {
+	ID          string    `json:"id"`                  // as in Sibling
+	ContentType string    `json:"content_type"`        // the media type of Data
+	Modified    time.Time `json:"modified"`            // the time of the write
+	Expires     time.Time `json:"expires_at,omitzero"` // the expiry time; zero means never
+	Size        int       `json:"size"`                // the length of the data in bytes
+	Data        []byte    `json:"base64,omitempty"`    // the value; empty beyond MaxExplainedBytes
+}
+
+// OutdatedReplica is a replica that lacks a write, and what it holds instead.
+type OutdatedReplica struct {
+	KeyContent
+
+	Name string `json:"name"` // the node's name
+	Text string `json:"text"` // the difference, as a sentence
+}
+
+// FieldState is one field of a document, in a KeySummary.
+type FieldState struct {
+	FieldValue
+
+	Path   string          `json:"path"`             // such as "lines/a"
+	Behind []OutdatedField `json:"behind,omitempty"` // the replicas on which the field differs
+}
+
+// FieldValue is the content of a document's field. It is the zero value if the document lacks the field.
+type FieldValue struct {
+	Type        string    `json:"type,omitempty"`            // "counter" or "set" if it merges as one, and otherwise the JSON type
+	JSON        string    `json:"json,omitempty"`            // the value, as a get renders it
+	Expires     time.Time `json:"expires_at,omitzero"`       // when it expires, by itself or with the document; zero means never
+	FirstExpiry time.Time `json:"first_expires_at,omitzero"` // set if a part of it, such as an element, expires earlier
+}
+
+// OutdatedField is a field as an outdated replica has it.
+type OutdatedField struct {
+	FieldValue
+
+	Name    string   `json:"name"`              // the node's name
+	Missing []string `json:"missing,omitempty"` // if both values are arrays, the JSON of the elements that the replica lacks
+	Extra   []string `json:"extra,omitempty"`   // and of those that only the replica has
 }
 
 // PreferenceNode is one node of a key's preference list.
@@ -66,11 +146,13 @@ type HintState struct {
 	Siblings []SiblingState `json:"siblings,omitempty"` // the hinted versions; empty if the hint only refers to the node's own replica of the key
 }
 
-// WouldAnswer is what a read with a given R would currently return from the nearest healthy replicas.
+// WouldAnswer is what a read with a given R would currently return. If that depends on the replicas that it reaches, it
+// describes a stale read.
 type WouldAnswer struct {
-	R        int      `json:"r"`                // the read quorum
-	Found    bool     `json:"found"`            // a read with this quorum would find a value
-	Values   []string `json:"values,omitempty"` // the IDs (dots) of the versions that a read would return
-	Error    string   `json:"error,omitempty"`  // why a read with this quorum would fail
-	Complete bool     `json:"complete"`         // a read with this quorum would return the same as a read of all replicas
+	R        int      `json:"r"`                  // the read quorum
+	Found    bool     `json:"found"`              // a read with this quorum would find a value
+	Values   []string `json:"values,omitempty"`   // the IDs (dots) of the versions that a read would return
+	Error    string   `json:"error,omitempty"`    // why a read with this quorum would fail
+	Complete bool     `json:"complete"`           // every read with this quorum would return what the summary shows
+	StaleOn  []string `json:"stale_on,omitempty"` // the names of the nodes from which the stale read would be served
 }

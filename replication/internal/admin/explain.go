@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/request"
@@ -21,33 +21,28 @@ import (
 // Node is the part of the coordinator that an Explainer uses.
 type Node interface {
 	// BeginRead acquires an admission slot for a long-running request, and returns a function that releases the slot.
-	// The returned context has the timeout that a client's get of the key would have.
-	BeginRead(ctx context.Context, bucket, key string) (within context.Context, timeout time.Duration, end func(), err error)
-	// ClusterState returns the current cluster state.
-	ClusterState() *ring.State
-	// Time returns the cluster time (the median of the members' wall clocks), which determines expiry, in Unix
-	// milliseconds.
-	Time() int64
+	// It also returns a get of the key with the default options, whose timeout the returned context has.
+	BeginRead(ctx context.Context, bucket, key string) (within context.Context, get *read.Request, end func(), err error)
 }
 
-// Explainer implements "henge explain". It collects a key's versions and hints, without the values, from every node
-// that may store them. It is safe for concurrent use.
+// Explainer implements "henge explain". It collects a key's versions and hints from every node that may store them,
+// and repairs nothing. It is safe for concurrent use.
 type Explainer struct {
-	node   Node
-	store  *storage.Store
-	rpc    *rpc.Endpoint
-	health *health.Health
-	self   ring.NodeID
+	node  Node
+	reads *read.Path
+	store *storage.Store
+	self  ring.NodeID
 }
 
 // NewExplainer returns an Explainer for the local node.
-func NewExplainer(n Node, s *storage.Store, r *rpc.Endpoint, h *health.Health) *Explainer {
-	return &Explainer{node: n, store: s, rpc: r, health: h, self: s.NodeID()}
+func NewExplainer(n Node, reads *read.Path) *Explainer {
+	return &Explainer{node: n, reads: reads, store: reads.Store, self: reads.Self}
 }
 
 // keyPlacement is a key together with its partition and primary replicas.
 type keyPlacement struct {
 	name      storage.Key
+	get       *read.Request
 	state     *ring.State
 	partition ring.Partition
 	replicas  []ring.NodeID
@@ -61,17 +56,18 @@ func (k keyPlacement) roleOf(id ring.NodeID) request.Role {
 	return request.Fallback
 }
 
-// Explain returns a key's preference list, each node's versions and hints, and what a read would return for each R from
-// 1 to N. It queries all primaries, including the old and new replicas during a layout change, and the first
+// Explain returns a key's preference list, each node's versions and hints, what a read would return for each R, and a
+// summary. It queries all primaries, including the old and new replicas during a layout change, and the first
 // peers.MaxFallbacks fallbacks.
 func (e *Explainer) Explain(ctx context.Context, bucket, name string) (request.Explanation, error) {
-	ctx, timeout, end, err := e.node.BeginRead(ctx, bucket, name)
+	ctx, get, end, err := e.node.BeginRead(ctx, bucket, name)
 	if err != nil {
 		return request.Explanation{}, err
 	}
 	defer end()
-	state := e.node.ClusterState()
-	k := keyPlacement{name: storage.Key{Bucket: bucket, Key: name}, state: state}
+
+	state := get.Placement.State
+	k := keyPlacement{name: storage.Key{Bucket: bucket, Key: name}, get: get, state: state}
 	position := k.name.Position()
 	k.partition = position.Partition(state.Partitions)
 	k.replicas = state.Primaries(k.partition)
@@ -81,6 +77,7 @@ func (e *Explainer) Explain(ctx context.Context, bucket, name string) (request.E
 		Partition: k.partition, Segment: position.Segment(state.Partitions), Document: state.Name(),
 		Phase: entry.Phase, Next: slices.Clone(entry.Next), Former: slices.Clone(entry.Former),
 	}
+
 	nodes := slices.AppendSeq(slices.Clone(k.replicas), state.Fallbacks(k.partition))
 	nodes = nodes[:min(len(nodes), len(k.replicas)+peers.MaxFallbacks(len(k.replicas)))]
 	for _, id := range slices.Concat(entry.Next, entry.Former) {
@@ -91,15 +88,17 @@ func (e *Explainer) Explain(ctx context.Context, bucket, name string) (request.E
 	for _, id := range nodes {
 		m, _ := state.Member(id)
 		explained.Preference = append(explained.Preference, request.PreferenceNode{
-			Node: id, Name: state.NameOf(id), Zone: m.Zone, Weight: m.Weight, Role: k.roleOf(id), Health: e.health.State(id),
+			Node: id, Name: state.NameOf(id), Zone: m.Zone, Weight: m.Weight, Role: k.roleOf(id), Health: e.reads.Health.State(id),
 		})
 	}
-	seen := e.inspectAll(ctx, k.name, timeout, nodes)
+
+	seen := e.inspectAll(ctx, k, nodes)
+	now := e.reads.ClusterTime.Time()
 	for i, id := range nodes {
-		explained.Replicas = append(explained.Replicas, e.replicaState(k, id, seen[i]))
+		explained.Replicas = append(explained.Replicas, replicaState(k, id, seen[i], now))
 	}
-	explained.Answers = e.simulateReads(k, nodes, seen)
-	return explained, nil
+	explained.Summary, explained.Answers, err = summarize(k, nodes, seen, now)
+	return explained, err
 }
 
 type inspectionResult struct {
@@ -107,43 +106,74 @@ type inspectionResult struct {
 	err error
 }
 
-// inspectAll fetches the key's versions and hint from all nodes in parallel, and waits until each has responded or
-// failed.
-func (e *Explainer) inspectAll(ctx context.Context, k storage.Key, timeout time.Duration, nodes []ring.NodeID) []inspectionResult {
+// inspectAll inspects the key on all nodes in parallel, and waits until each has responded or failed.
+func (e *Explainer) inspectAll(ctx context.Context, k keyPlacement, nodes []ring.NodeID) []inspectionResult {
 	seen := make([]inspectionResult, len(nodes))
-	body, err := message.Pack(message.Forward{Bucket: k.Bucket, Key: []byte(k.Key)}, nil)
 	var wg sync.WaitGroup
 	for i, id := range nodes {
-		switch {
-		case err != nil:
-			seen[i].err = err
-		case id == e.self:
-			seen[i].keyInspection, seen[i].err = e.inspectLocal(ctx, k)
-		default:
-			wg.Go(func() {
-				raw, err := e.rpc.Call(ctx, e.health.Target(id), rpc.Call{Method: message.MethodInspect, Class: rpc.Small, Body: body, Within: timeout})
-				if seen[i].err = err; err == nil {
-					seen[i].keyInspection, seen[i].err = decodeInspection(raw)
-				}
-			})
-		}
+		wg.Go(func() {
+			if id == e.self {
+				seen[i].keyInspection, seen[i].err = e.inspectLocal(ctx, k.name)
+			} else {
+				seen[i].keyInspection, seen[i].err = e.inspectRemote(ctx, k, id)
+			}
+		})
 	}
 	wg.Wait()
 	return seen
 }
 
+// inspectRemote fetches another node's object and hint. The values are included only in the one that a read would use, and
+// only if the summary shows them.
+func (e *Explainer) inspectRemote(ctx context.Context, k keyPlacement, id ring.NodeID) (keyInspection, error) {
+	body, err := message.Pack(message.Forward{Bucket: k.name.Bucket, Key: []byte(k.name.Key)}, nil)
+	if err != nil {
+		return keyInspection{}, err
+	}
+	call := rpc.Call{Method: message.MethodInspect, Class: rpc.Small, Body: body, Within: k.get.Params.Timeout}
+	raw, err := e.reads.RPC.Call(ctx, e.reads.Health.Target(id), call)
+	if err != nil {
+		return keyInspection{}, err
+	}
+	seen, err := decodeInspection(raw)
+	if err != nil || !k.needsValues(seen.copyFor(k.roleOf(id))) {
+		return seen, err
+	}
+
+	// The key may have been written since the first response, so the second replaces it.
+	object, err := e.reads.FetchCopy(ctx, k.get, id)
+	seen.addChecksums(object)
+	if k.roleOf(id) == request.Primary {
+		seen.object = object
+	} else {
+		seen.hinted = object
+	}
+	return seen, err
+}
+
+// needsValues reports whether the summary needs the values of a copy. Those of a document are its fields.
+func (k keyPlacement) needsValues(o *causal.Object) bool {
+	if !k.get.Accepts(o) {
+		return false
+	}
+	size := 0
+	for i := range o.Siblings {
+		size += o.Siblings[i].Size
+	}
+	return o.Policy == causal.Merge || size > 0 && size <= request.MaxExplainedBytes
+}
+
 // replicaState converts the versions and hint that one node reported for a key to their API form.
-func (e *Explainer) replicaState(k keyPlacement, id ring.NodeID, seen inspectionResult) request.ReplicaState {
+func replicaState(k keyPlacement, id ring.NodeID, seen inspectionResult, now int64) request.ReplicaState {
 	state := request.ReplicaState{Node: id, Name: k.state.NameOf(id), Role: k.roleOf(id), Result: request.ResultOK}
 	if seen.err != nil {
 		state.Result = request.ResultUnreachable
 		state.Detail = seen.err.Error()
 		return state
 	}
-	now := e.node.Time()
 	state.Siblings = siblingStates(seen.withChecksums(seen.object), now)
 	if seen.object != nil {
-		digest := seen.object.Digest(k.state.Secret, k.name.Bucket, k.name.Key)
+		digest := seen.object.Strip().Digest(k.state.Secret, k.name.Bucket, k.name.Key)
 		state.Digest = fmt.Sprintf("%x", digest[:])
 		state.Pins = seen.object.CountPins()
 		for _, dot := range seen.object.Context.Dots() {
@@ -180,42 +210,6 @@ func siblingStates(o *causal.Object, now int64) []request.SiblingState {
 
 func formatDot(dot causal.Dot) string { return fmt.Sprintf("%016x:%d", uint64(dot.Actor), dot.Counter) }
 
-// simulateReads computes the result of a read for each R, by merging the objects of the first R nodes that responded.
-func (e *Explainer) simulateReads(k keyPlacement, nodes []ring.NodeID, seen []inspectionResult) []request.WouldAnswer {
-	var merged *causal.Object
-	var objects []*causal.Object
-	for i, id := range nodes {
-		if seen[i].err != nil {
-			continue
-		}
-		object := seen[i].object
-		if k.roleOf(id) == request.Fallback {
-			object = seen[i].hinted
-		}
-		object = seen[i].withChecksums(object)
-		objects = append(objects, object)
-		merged = causal.Join(merged, object)
-	}
-	now := e.node.Time()
-	complete := formatDots(merged.Live(now))
-	var results []request.WouldAnswer
-	var joined *causal.Object
-	for r := 1; r <= len(k.replicas); r++ {
-		result := request.WouldAnswer{R: r}
-		if r > len(objects) {
-			result.Error = fmt.Sprintf("only %d of %d nodes responded", len(objects), r)
-			results = append(results, result)
-			continue
-		}
-		joined = causal.Join(joined, objects[r-1])
-		result.Values = formatDots(joined.Live(now))
-		result.Found = len(result.Values) > 0
-		result.Complete = slices.Equal(result.Values, complete)
-		results = append(results, result)
-	}
-	return results
-}
-
 func formatDots(live []causal.Sibling) []string {
 	dots := make([]string, len(live))
 	for i := range live {
@@ -224,8 +218,8 @@ func formatDots(live []causal.Sibling) []string {
 	return dots
 }
 
-// keyInspection is one node's object and hint for a key, without the values. On the wire, the JSON header is followed
-// by the encoded object and then the hint's object.
+// keyInspection is one node's object and hint for a key. On the wire, the JSON header is followed by the encoded
+// object and then the hint's object, both without their values.
 type keyInspection struct {
 	ObjectBytes int                `json:"object_bytes,omitempty"`
 	Hint        *request.HintState `json:"hint,omitempty"`
@@ -240,20 +234,31 @@ func (e *Explainer) inspectLocal(ctx context.Context, k storage.Key) (keyInspect
 	if err != nil {
 		return seen, err
 	}
-	seen.object = seen.stripValues(object)
+	seen.object = object
+	seen.addChecksums(object)
+
 	hint, err := e.store.ReadHint(ctx, k)
 	if err != nil || hint == nil {
 		return seen, err
 	}
-	seen.hinted = seen.stripValues(hint.Object)
+	seen.hinted = hint.Object
+	seen.addChecksums(hint.Object)
 	seen.Hint = &request.HintState{Targets: hint.Targets, Noted: hint.Noted, Age: max(0, e.store.Clock.Time().Sub(hint.Since.Time()))}
 	return seen, nil
 }
 
-// stripValues returns a copy of the object without its siblings' values, and records each value's SHA-256 in i.Sums.
-func (i *keyInspection) stripValues(o *causal.Object) *causal.Object {
+// copyFor returns the object that a node in the given role contributes to a read.
+func (i *keyInspection) copyFor(role request.Role) *causal.Object {
+	if role == request.Primary {
+		return i.object
+	}
+	return i.hinted
+}
+
+// addChecksums records the SHA-256 of each of the object's values in i.Sums.
+func (i *keyInspection) addChecksums(o *causal.Object) {
 	if o == nil {
-		return nil
+		return
 	}
 	if i.Sums == nil {
 		i.Sums = make(map[string][]byte)
@@ -262,7 +267,6 @@ func (i *keyInspection) stripValues(o *causal.Object) *causal.Object {
 		sum := sha256.Sum256(s.Value)
 		i.Sums[formatDot(s.Dot)] = sum[:]
 	}
-	return o.Strip()
 }
 
 // withChecksums returns a copy of o in which each value is replaced by its checksum, so that equal siblings can be
@@ -289,11 +293,11 @@ func (e *Explainer) Inspect(ctx context.Context, req *rpc.Request) ([]byte, erro
 	}
 	var body []byte
 	if seen.object != nil {
-		body = seen.object.Append(body)
+		body = seen.object.Strip().Append(body)
 	}
 	seen.ObjectBytes = len(body)
 	if seen.hinted != nil {
-		body = seen.hinted.Append(body)
+		body = seen.hinted.Strip().Append(body)
 	}
 	return message.Pack(seen, body)
 }

@@ -15,7 +15,7 @@ import (
 
 // Explanation writes a key's position on the ring, its versions on each node, and what reads would return.
 func Explanation(w io.Writer, e request.Explanation) error {
-	return Lines(w, slices.Concat(explanationHeader(e),
+	return Lines(w, slices.Concat(explanationHeader(e), wrapLines(summaryLines(e.Summary)),
 		[]string{"", "preference list:"}, Align(preferenceTable(e)),
 		[]string{"", "stored versions:"}, Align(replicaTable(e)), wrapLines(replicaErrors(e)),
 		[]string{"", "what a read would return now:"}, Align(readTable(e, func(dot string) string { return dot })), wrapLines(readErrors(e))))
@@ -194,9 +194,9 @@ func (t *versionTable) add(siblings []request.SiblingState) string {
 	return cmp.Or(strings.Join(labels, ", "), "nothing")
 }
 
-// CompactExplanation is the form of Explanation for a terminal. It fits in 100 columns, and shows the given values of
-// the key instead of node IDs, dots and digests.
-func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sibling) error {
+// CompactExplanation is the form of Explanation for a terminal. It fits in 100 columns, and shows the key's values
+// instead of node IDs, dots and digests.
+func CompactExplanation(w io.Writer, e request.Explanation) error {
 	versions := versionTable{rows: [][]string{{"VERSION", "MODIFIED", "CONTENT"}}, labels: map[string]string{}}
 	nodes := [][]string{{"NAME", "ZONE", "ROLE", "HEALTH", "STORES"}}
 	var notes []string
@@ -225,9 +225,11 @@ func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sib
 		nodes = append(nodes, []string{n.Name, orDash(n.Zone), string(n.Role), n.Health, stores})
 	}
 
-	lines := wrapLines(explanationHeader(e))
-	for _, s := range values {
-		lines = append(lines, strings.TrimSpace("value "+versions.labels[s.ID])+": "+previewValue(s.Data, explanationWidth))
+	lines := wrapLines(slices.Concat(explanationHeader(e), summaryLines(e.Summary)))
+	lines = append(lines, contentLines(e.Summary, versions.labels)...)
+	if hasDocument(e.Summary) { // its versions are entries, which the fields have replaced
+		return Lines(w, slices.Concat(clipLines(lines), []string{"", "preference list:"},
+			paintStates(w, clipLines(Align(withoutLastColumn(nodes))), "HEALTH"), clipLines(wrapLines(notes))))
 	}
 	if len(versions.rows) > 1 {
 		lines = append(append(lines, ""), Align(versions.rows)...)

@@ -35,15 +35,35 @@ func TestColor_KeepsLayout(t *testing.T) {
 	}
 }
 
+// A document is shown by its fields, each followed by the replicas on which it differs.
+func TestCompactExplanation_Document(t *testing.T) {
+	e := sampleExplanation()
+	e.Summary.State = request.KeyDocument
+	e.Summary.Text = "The key has a document with 2 fields."
+	e.Summary.Behind = []request.OutdatedReplica{{Name: "n1", Text: "n1 is behind: 2 fields differ."}}
+	e.Summary.Fields = []request.FieldState{
+		{Path: "code\x1b", FieldValue: request.FieldValue{Type: "string", JSON: `"X"`, Expires: sampleTime}},
+		{Path: "tags", FieldValue: request.FieldValue{Type: "set", JSON: `["a","b"]`}, Behind: []request.OutdatedField{
+			{Name: "n1", FieldValue: request.FieldValue{Type: "set", JSON: `["a","c"]`}, Missing: []string{`"b"`}, Extra: []string{`"c"`}},
+		}},
+		{Path: "note", Behind: []request.OutdatedField{{Name: "n1", FieldValue: request.FieldValue{Type: "number", JSON: "1"}}}},
+	}
+
+	var b bytes.Buffer
+	must.Do(t, CompactExplanation(&b, e))
+	checkGolden(t, "explain-document.txt", b.Bytes())
+}
+
 func TestCompactExplanation_FitsWidth(t *testing.T) {
 	var b bytes.Buffer
 	e := sampleExplanation()
-	must.Do(t, CompactExplanation(&b, e, []request.Sibling{{ID: "a1-3", Data: []byte("green")}}))
+	must.Do(t, CompactExplanation(&b, e))
 	checkGolden(t, "explain-terminal.txt", b.Bytes())
 
 	long := strings.Repeat("é", 300)
 	e.Key, e.Preference[0].Name, e.Replicas[1].Detail, e.Answers[2].Error = long, long[:120], long, long
-	must.Do(t, CompactExplanation(&b, e, []request.Sibling{{Data: []byte(long)}}))
+	e.Summary.Text, e.Summary.Values[0].Data = long, []byte(long)
+	must.Do(t, CompactExplanation(&b, e))
 	for line := range strings.SplitSeq(b.String(), "\n") {
 		if n := utf8.RuneCountInString(line); n > explanationWidth {
 			t.Errorf("%d columns: %s", n, line)
