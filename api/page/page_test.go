@@ -3,11 +3,15 @@ package page
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // requestPage sends a request to p. headers alternates names and values.
@@ -27,11 +31,12 @@ func TestPage_SecurityHeaders(t *testing.T) {
 		policy, html := w.Header().Get("Content-Security-Policy"), w.Body.String()
 		for element, directive := range map[string]string{"script": "script-src", "style": "style-src"} {
 			found := regexp.MustCompile(`(?s)<`+element+`[^>]*>(.*?)</`+element+`>`).FindAllStringSubmatch(html, -1)
-			if len(found) != 1 {
-				t.Fatalf("%s: got %d %s elements, want 1", name, len(found), element)
+			want := directive
+			for _, match := range found {
+				sum := sha256.Sum256([]byte(match[1]))
+				want += " 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 			}
-			sum := sha256.Sum256([]byte(found[0][1]))
-			if want := directive + " 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "';"; !strings.Contains(policy, want) {
+			if !strings.Contains(policy, want+";") {
 				t.Errorf("%s: the policy is %s, want %s", name, policy, want)
 			}
 		}
@@ -51,10 +56,28 @@ func TestPage_SecurityHeaders(t *testing.T) {
 	}
 }
 
-// The page and its hashes do not depend on the line ends of the embedded file.
+func sourceNames(t *testing.T) []string {
+	t.Helper()
+	return append(must.Get(fs.Glob(sources, "js/*"))(t), "page.html", "page.css")
+}
+
+// The page includes every file, and no script has a text that would end its element or hide the end.
+func TestPage_InlinesAllFiles(t *testing.T) {
+	for _, name := range sourceNames(t) {
+		text := readSource(sources, name)
+		if name != "page.html" && (!strings.Contains(New().html, text) || strings.Contains(text, "</") || strings.Contains(text, "<!--")) {
+			t.Errorf("page.html does not name %s, or that cannot be inlined", name)
+		}
+	}
+}
+
+// The page and its hashes do not depend on the line ends of the embedded files.
 func TestPage_CRLF(t *testing.T) {
-	want := New()
-	if got := newPage(strings.ReplaceAll(want.html, "\n", "\r\n")); *got != *want {
+	converted := fstest.MapFS{}
+	for _, name := range sourceNames(t) {
+		converted[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(readSource(sources, name), "\n", "\r\n"))}
+	}
+	if got, want := newPage(converted, "<html "), New(); *got != *want {
 		t.Errorf("the page differs; its policy is %s, want %s", got.csp, want.csp)
 	}
 }
@@ -63,8 +86,8 @@ func TestPage_CRLF(t *testing.T) {
 // styles or absolute URLs, which break under its Content-Security-Policy or a path prefix.
 func TestPage_NoUnsafeConstructs(t *testing.T) {
 	for _, bad := range []string{`innerHTML`, `insertAdjacentHTML`, `document.write`, `eval\(`, `https?://[a-z]`, `<[a-z]+[^>]* on[a-z]+="`, `<[a-z]+[^>]* style="`, `fetch\(['"` + "`" + `]/`} {
-		if found := regexp.MustCompile(bad).FindString(pageHTML); found != "" {
-			t.Errorf("page.html contains %s", found)
+		if found := regexp.MustCompile(bad).FindString(New().html); found != "" {
+			t.Errorf("the page contains %s", found)
 		}
 	}
 }
@@ -77,7 +100,7 @@ func TestPage_ConditionalGet(t *testing.T) {
 			t.Errorf("If-None-Match %s: got status %d and %d bytes", cached, w.Code, w.Body.Len())
 		}
 	}
-	if w := requestPage(New(), "GET", "If-None-Match", `"other"`); w.Code != http.StatusOK || w.Body.String() != pageHTML {
+	if w := requestPage(New(), "GET", "If-None-Match", `"other"`); w.Code != http.StatusOK || w.Body.String() != New().html {
 		t.Errorf("stale If-None-Match: got status %d and %d bytes", w.Code, w.Body.Len())
 	}
 	if w := requestPage(New(), "HEAD"); w.Code != http.StatusOK || w.Body.Len() > 0 || w.Header().Get("Content-Length") != first.Header().Get("Content-Length") {

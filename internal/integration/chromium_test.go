@@ -5,8 +5,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +34,12 @@ type browser struct {
 // or a violation of the Content-Security-Policy fails it. The browser resolves only the given names, all to loopback.
 func startChromium(t *testing.T, names ...string) *browser {
 	t.Helper()
+	return startChromiumTrusting(t, "", names...)
+}
+
+// startChromiumTrusting is startChromium for a user who has imported the CA certificate in a file, unless its name is empty.
+func startChromiumTrusting(t *testing.T, caFile string, names ...string) *browser {
+	t.Helper()
 	var rules strings.Builder
 	for _, name := range names {
 		rules.WriteString("MAP " + name + " 127.0.0.1, ")
@@ -45,6 +53,11 @@ func startChromium(t *testing.T, names ...string) *browser {
 	if os.Geteuid() == 0 {
 		cmd.Args = append(cmd.Args, "--no-sandbox") // Chromium refuses to start as root with its sandbox
 	}
+	if caFile != "" {
+		cmd.Env = append(os.Environ(), "HOME="+profile)
+		importCertificate(t, profile, caFile)
+	}
+
 	commands, to, err := os.Pipe()
 	must.Do(t, err)
 	from, responses, err := os.Pipe()
@@ -68,13 +81,41 @@ func startChromium(t *testing.T, names ...string) *browser {
 	b.session = tab.SessionID
 	b.call("Runtime.enable", nil, nil)
 	b.call("Log.enable", nil, nil)
+	b.call("Page.enable", nil, nil)
+	b.call("Page.addScriptToEvaluateOnNewDocument", object{"source": pageHelpers}, nil)
 	return b
+}
+
+// pageHelpers are the functions that the tests' expressions can use in every page.
+const pageHelpers = `
+	globalThis.textOf = selector => document.querySelector(selector)?.textContent ?? ''
+	globalThis.textsOf = selector => [...document.querySelectorAll(selector)].map(e => e.textContent)
+	globalThis.linkTo = (selector, text) => [...document.querySelectorAll(selector + ' a')].find(a => a.textContent === text)`
+
+// importCertificate adds a CA to the certificate database that Chromium on Linux finds in a home directory.
+func importCertificate(t *testing.T, home, caFile string) {
+	t.Helper()
+	database := filepath.Join(home, ".pki", "nssdb")
+	must.Do(t, os.MkdirAll(database, 0o700))
+	for _, args := range [][]string{{"-N", "--empty-password"}, {"-A", "-n", "henge", "-t", "C,,", "-i", caFile}} {
+		if out, err := exec.CommandContext(t.Context(), "certutil", append(args, "-d", "sql:"+database)...).CombinedOutput(); err != nil {
+			t.Fatalf("certutil %s: %v: %s", args[0], err, out)
+		}
+	}
 }
 
 type object = map[string]any
 
 // call sends a command, and decodes its result unless result is nil.
 func (b *browser) call(method string, params object, result any) {
+	b.t.Helper()
+	if rejection := b.tryCall(method, params, result); rejection != nil {
+		b.t.Fatalf("%s: %s", method, rejection)
+	}
+}
+
+// tryCall is call, except that it returns the browser's error.
+func (b *browser) tryCall(method string, params object, result any) json.RawMessage {
 	b.t.Helper()
 	b.lastID++
 	command := must.Get(json.Marshal(struct {
@@ -102,12 +143,12 @@ func (b *browser) call(method string, params object, result any) {
 			b.t.Errorf("error in the page: %s", m.Params)
 		case m.ID != b.lastID:
 		case m.Error != nil:
-			b.t.Fatalf("%s: %s", method, m.Error)
+			return m.Error
 		default:
 			if result != nil {
 				must.Do(b.t, json.Unmarshal(m.Result, result))
 			}
-			return
+			return nil
 		}
 	}
 }
@@ -126,14 +167,55 @@ func (b *browser) eval(script string) any {
 	return r.Result.Value
 }
 
-// await polls until an expression is true.
+// await polls until an expression is true. It may fail meanwhile, because the page may be loading.
 func (b *browser) await(expression string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(browserTimeout); b.eval("!!("+expression+")") != true; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(browserTimeout); ; time.Sleep(100 * time.Millisecond) {
+		var r struct {
+			Result           struct{ Value any }
+			ExceptionDetails json.RawMessage
+		}
+		rejection := b.tryCall("Runtime.evaluate", object{"expression": "!!(" + expression + ")", "returnByValue": true}, &r)
+		if r.Result.Value == true {
+			return
+		}
 		if time.Now().After(deadline) {
-			b.t.Fatalf("%s is still false; the page shows:\n%s", expression, b.eval("document.body.innerText"))
+			b.t.Fatalf("%s is still false %s%s; the page shows:\n%s", expression, rejection, r.ExceptionDetails, b.eval("document.body.innerText"))
 		}
 	}
+}
+
+// awaitText waits until the first element that matches the selector contains a text.
+func (b *browser) awaitText(selector, text string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf("textOf(%q).includes(%q)", selector, text))
+}
+
+// want checks that an expression is true now.
+func (b *browser) want(expression string) {
+	b.t.Helper()
+	if b.eval("!!("+expression+")") != true {
+		b.t.Errorf("%s is false; the page shows:\n%s", expression, b.eval("document.body.innerText"))
+	}
+}
+
+// load runs a script that loads a page, and waits until that has replaced the current one.
+func (b *browser) load(script string) {
+	b.t.Helper()
+	b.eval("globalThis.isOldPage = true; setTimeout(() => { " + script + " })")
+	b.await("!globalThis.isOldPage && document.readyState === 'complete'")
+}
+
+// enter types a value into an input, or selects it in a menu.
+func (b *browser) enter(selector, value string) {
+	b.t.Helper()
+	b.eval(fmt.Sprintf(`Object.assign(document.querySelector(%q), {value: %q}).dispatchEvent(new Event('input', {bubbles: true}))`, selector, value))
+}
+
+// press focuses and clicks an element, once it exists and is enabled.
+func (b *browser) press(element string) {
+	b.t.Helper()
+	b.await("(e => e && e.ariaDisabled !== 'true' && (e.focus(), e.click(), true))(" + element + ")")
 }
 
 // screenshot saves the whole page as a PNG file.

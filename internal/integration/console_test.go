@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,21 +24,39 @@ const (
 	shownJSON  = "{\n  \"id\": 1234567890123456789,\n  \"2\": [\n    1.10,\n    1e400,\n    {}\n  ],\n  \"1\": \"a, \\\"b\\\": [\\u00e9\",\n  \"1\": null\n}"
 )
 
-// The console works in a real browser, against a healthy cluster and then with a node down. HENGE_AXE names the script of
-// axe-core, and enables the test. If HENGE_SCREENSHOTS names a directory, each audited page is saved there.
-func TestConsole_Chromium(t *testing.T) {
+// skipUnlessBrowser skips a test of the console unless HENGE_AXE names the script of axe-core. If HENGE_SCREENSHOTS names a
+// directory, these tests save each audited page there.
+func skipUnlessBrowser(t *testing.T) {
+	t.Helper()
 	must.SkipUnlessLong(t)
 	if os.Getenv("HENGE_AXE") == "" {
 		t.Skip("the web console is not tested in a browser: install Chromium and set HENGE_AXE to axe-core's axe.min.js, as .ci/run does")
 	}
-	axe := string(must.Get(os.ReadFile(os.Getenv("HENGE_AXE")))(t))
-	c := openConsoleCluster(t)
+}
+
+// openConsole opens the console of the first node, and returns the server through which the browser reaches it.
+func openConsole(t *testing.T, c *testCluster) (*browser, *httptest.Server) {
+	t.Helper()
 	server := httptest.NewServer(c.nodes[0].Handler())
 	t.Cleanup(server.Close)
 	b := startChromium(t)
+	b.call("Emulation.setDeviceMetricsOverride", object{"width": 1280, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
 	b.call("Page.navigate", object{"url": server.URL}, nil)
+	b.awaitText("#nodes", "n1")
+	return b, server
+}
+
+// The console works in a real browser, against a healthy cluster, with a node down, and without its own node.
+func TestConsole_Chromium(t *testing.T) {
+	skipUnlessBrowser(t)
+	c := openConsoleCluster(t, func(o *henge.Options) {
+		if o.Version = "v1.2.3"; o.Name == hostOf(1) {
+			o.Name += markup
+		}
+	})
+	storeCarts(t, c.nodes[0])
+	b, server := openConsole(t, c)
 	b.await(`document.querySelector('#banner.good')`)
-	b.eval(axe + `; globalThis.textOf = selector => document.querySelector(selector)?.textContent ?? ''; 0`)
 
 	b.awaitText("#events", "Bucket created: carts.") // before the page was opened
 	b.awaitText("#events", markup+" started.")
@@ -48,8 +67,9 @@ func TestConsole_Chromium(t *testing.T) {
 	b.awaitText("#buckets", "strict quorum · partition keys")
 	browseKeys(b)
 	queryIndexes(b)
+	keepFocus(b, c.nodes[0])
 	b.await(`/peak [\d.]*[1-9]/.test(textOf('figure')) && document.querySelector('figure path').getAttribute('d')`)
-	audit(b, "healthy")
+	audit(b, "healthy", "light", "dark")
 
 	c.net.Kill(hostOf(2))
 	for i := range 5 {
@@ -60,39 +80,65 @@ func TestConsole_Chromium(t *testing.T) {
 	b.await(`textOf('#banner.warn h1').startsWith('Degraded: ') && textOf('#nodes .down').startsWith('n3')`)
 	b.await(`getComputedStyle(banner).backgroundColor !== getComputedStyle(document.querySelector('#all .card')).backgroundColor`)
 	b.awaitText("#events", "n3 is down")
-	audit(b, "degraded")
+	b.awaitText("#why", "These times are in UTC")
+	b.want(`textsOf('#events time').every(text => /:\d\d [A-Z]{3}/.test(text))`)
+	audit(b, "degraded", "light", "dark")
 	b.await(`/peak [\d.]*[1-9]/.test(textOf('figure:nth-child(2)'))`)
-	if b.eval(`!!document.getElementById('parsed')`) != false {
-		t.Error("the console parsed a user's text as markup")
-	}
+	b.want(`!document.getElementById('parsed')`)
+
+	// Without its node, the page shows no node as healthy.
+	must.Do(t, server.Config.Close())
+	b.awaitText("#verdict", "n1 is not responding.")
+	b.await(`textOf('#nodes .down').startsWith('n1not responding') && !document.querySelector('#nodes .good')`)
+	b.want(`!stale.hidden && textOf('#stale').startsWith('Not updated since')`)
 }
 
-// openConsoleCluster starts three nodes in real time, which a browser needs, and stores the keys that browseKeys expects.
-func openConsoleCluster(t *testing.T) *testCluster {
+// openConsoleCluster starts three nodes in real time, which a browser needs.
+func openConsoleCluster(t *testing.T, configure func(*henge.Options)) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, net: memnet.New(), nodes: make([]*henge.Node, 3), configure: func(o *henge.Options) {
-		if o.Version = "v1.2.3"; o.Name == hostOf(1) {
-			o.Name += markup
-		}
-	}}
+	c := &testCluster{t: t, net: memnet.New(), nodes: make([]*henge.Node, 3), configure: configure}
 	for i := range c.nodes {
 		c.disks = append(c.disks, vfs.NewMem())
 		c.open(i)
-		t.Cleanup(func() { c.close(i) })
+		t.Cleanup(func() {
+			if c.nodes[i] != nil {
+				c.close(i)
+			}
+		})
 	}
 	c.waitReady()
-	retry := func(f func() error) { // on a busy machine, any request can time out
-		t.Helper()
-		for deadline := time.Now().Add(browserTimeout); f() != nil; time.Sleep(100 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal(f())
-			}
+	return c
+}
+
+// retry repeats f until it succeeds, because on a busy machine any request can time out.
+func retry(t *testing.T, f func() error) {
+	t.Helper()
+	deadline := time.Now().Add(browserTimeout)
+	for err := f(); err != nil; err = f() {
+		if time.Now().After(deadline) {
+			t.Fatal(err)
 		}
+		time.Sleep(100 * time.Millisecond)
 	}
-	retry(func() error {
-		_, err := c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Policy: new("lww"), Owner: new(markup), Coordinator: new("nearest"), QuotaBytes: new(int64(64 << 10))})
-		return err
-	})
+}
+
+func errorOf(_ any, err error) error { return err }
+
+func ensureBucket(t *testing.T, n *henge.Node, name string, settings henge.BucketChange) {
+	t.Helper()
+	retry(t, func() error { return errorOf(n.EnsureBucket(t.Context(), name, settings)) })
+}
+
+func putValue(t *testing.T, n *henge.Node, bucket, key, value string, o henge.WriteOptions) {
+	t.Helper()
+	o.Timeout = browserTimeout / 4
+	retry(t, func() error { return errorOf(n.Bucket(bucket).Put(t.Context(), key, []byte(value), o)) })
+}
+
+// storeCarts stores the keys that browseKeys expects.
+func storeCarts(t *testing.T, n *henge.Node) {
+	t.Helper()
+	ensureBucket(t, n, "carts", henge.BucketChange{Policy: new("lww"), Owner: new(markup), Coordinator: new("nearest"), QuotaBytes: new(int64(64 << 10))})
 	values := map[string]string{markup: markup, "order": storedJSON}
 	for i := range 25 {
 		status := "open"
@@ -102,82 +148,110 @@ func openConsoleCluster(t *testing.T) *testCluster {
 		values[fmt.Sprintf("user/%02d", i)] = fmt.Sprintf(`{"status":%q,"total":%d}`, status, 25-i)
 	}
 	for key, value := range values {
-		retry(func() error {
-			_, err := c.nodes[0].Bucket("carts").Put(t.Context(), key, []byte(value), henge.WriteOptions{W: henge.All, ContentType: "application/json"})
-			return err
-		})
+		putValue(t, n, "carts", key, value, henge.WriteOptions{W: henge.All, ContentType: "application/json"})
 	}
 
-	retry(func() error {
-		return c.nodes[0].EnsureIndex(t.Context(), "carts", "by-status", "status", "total:number")
-	})
-	retry(func() error { return c.nodes[0].EnsureIndex(t.Context(), "carts", "misspelled", "stauts", markup) })
-	retry(func() error {
-		_, err := c.nodes[0].CreateBucket(t.Context(), "orders~customer", henge.BucketChange{Strict: new(true)})
-		return err
-	})
-	return c
+	retry(t, func() error { return n.EnsureIndex(t.Context(), "carts", "by-status", "status", "total:number") })
+	retry(t, func() error { return n.EnsureIndex(t.Context(), "carts", "misspelled", "stauts", markup) })
+	ensureBucket(t, n, "orders~customer", henge.BucketChange{Strict: new(true)})
 }
 
-func (b *browser) awaitText(selector, text string) {
+// awaitKeys waits until the key browser shows exactly the given keys.
+func (b *browser) awaitKeys(keys ...string) {
 	b.t.Helper()
-	b.await(fmt.Sprintf("textOf(%q).includes(%q)", selector, text))
+	b.await(fmt.Sprintf(`textsOf('#keys a').join('|') === %q`, strings.Join(keys, "|")))
 }
 
-// until repeats an action, because on a busy machine the request that it causes can time out.
-func (b *browser) until(action, condition string) {
-	b.t.Helper()
-	b.await(fmt.Sprintf("%s || (Date.now() - (window.actedAt ?? 0) > 5000 && (window.actedAt = Date.now(), %s, false))", condition, action))
-	b.eval("window.actedAt = 0")
-}
-
-// listed is the condition that the key browser shows exactly the given keys.
-const listed = `[...document.querySelectorAll('#keys a')].map(a => a.textContent).join(' ') === %q`
-
-// queryIndexes sees the warning of an empty index, and then pages through a query and narrows it.
+// queryIndexes sees the warning of an empty index, and then pages through a query, narrows it and reloads it.
 func queryIndexes(b *browser) {
 	b.t.Helper()
-	enter := func(selector, value string) string {
-		return fmt.Sprintf(`Object.assign(document.querySelector(%q), {value: %q}).dispatchEvent(new Event('input', {bubbles: true}))`, selector, value)
-	}
 	b.awaitText("#index", "misspelled")
-	b.until(enter("#index", "misspelled"), `textOf('#index-note').includes('index is empty') && textOf('#keys') === 'No key matches.'`)
+	b.enter("#index", "misspelled")
+	b.await(`textOf('#index-note').includes('index is empty') && textOf('#keys') === 'No key matches.'`)
 	b.awaitText("#index-note", "One omitted value is at key")
 	b.awaitText("#buckets", "2 indexes")
 	b.awaitText("#events", "Index created: by-status of carts")
 	b.awaitText("#events", "Index built on")
 
-	b.eval(enter("#index", "by-status"))
-	paid := enter("#fields input", "paid & sent")
-	b.until(paid, `textOf('#keys a') === 'user/24'`)
+	b.enter("#index", "by-status")
+	b.enter("#fields input", "paid & sent")
 	b.awaitText("#keys div", `{"status":"paid & sent","total":1}`)
-	b.until("next.disabled ? "+paid+" : next.click()", fmt.Sprintf(listed, "user/04 user/02 user/00"))
-	b.until(enter("#from", "ten"), `textOf('#keys').includes('not a decimal number')`)
+	b.press("next")
+	b.awaitKeys("user/04", "user/02", "user/00")
+	b.enter("#from", "ten")
+	b.awaitText("#keys-error", "not a decimal number")
 
-	b.eval(enter("#from", "7"))
-	b.until(enter("#before", "13"), fmt.Sprintf(listed, "user/18 user/16 user/14"))
-	b.until(enter("#reverse", "true"), fmt.Sprintf(listed, "user/14 user/16 user/18"))
+	b.enter("#from", "7")
+	b.enter("#before", "13")
+	b.awaitKeys("user/18", "user/16", "user/14")
+	b.enter("#reverse", "true")
+	b.load("location.reload()")
+	b.awaitKeys("user/14", "user/16", "user/18")
+	b.await(`document.querySelector('#fields input').value === 'paid & sent' && before.value === '13'`)
 }
 
-// browseKeys pages through a prefix in both directions, and opens two values.
+// browseKeys pages through a prefix in both directions, returns to a place by reload and by Back, and opens values.
 func browseKeys(b *browser) {
 	b.t.Helper()
-	const search = `key.value = %q, key.dispatchEvent(new Event('input'))`
-	users := func(from, to int) (keys string) {
+	awaitUsers := func(from, to int) {
+		b.t.Helper()
+		var keys []string
 		for i := from; i < to; i++ {
-			keys += fmt.Sprintf(" user/%02d", i)
+			keys = append(keys, fmt.Sprintf("user/%02d", i))
 		}
-		return fmt.Sprintf(listed, keys[1:])
+		b.awaitKeys(keys...)
 	}
-	b.eval(`[...document.querySelectorAll('#buckets a')].find(a => a.textContent === 'carts').click()`)
-	b.until(fmt.Sprintf(search, "user/"), users(0, 10)+" && previous.disabled")
-	forward := "next.disabled ? key.dispatchEvent(new Event('input')) : next.click()" // after a failed listing, start over
-	b.until(forward, users(10, 20))
-	b.until(forward, users(20, 25)+" && next.disabled")
-	b.until("previous.disabled ? "+forward+" : previous.click()", users(10, 20))
-	b.until(fmt.Sprintf(search, ""), fmt.Sprintf("textOf('#keys a') === %q", markup))
-	b.until(`document.querySelector('#keys a').click()`, fmt.Sprintf("textOf('#explained pre') === %q", markup))
-	b.until(`document.querySelectorAll('#keys a')[1].click()`, fmt.Sprintf("textOf('#explained pre') === %q", shownJSON))
+
+	b.enter("#filter", "CART")
+	b.want(`textsOf('#buckets a').join() === 'carts'`)
+	b.enter("#filter", "")
+	b.press(`linkTo('#buckets', 'carts')`)
+	b.await(`location.hash === '#bucket=carts'`)
+	b.enter("#key", "user/")
+	awaitUsers(0, 10)
+	b.want(`previous.ariaDisabled === 'true'`)
+	b.press(`document.querySelector('#inspect button')`)
+	b.awaitText("#key-summary", "The list shows the keys that begin with this prefix.")
+
+	b.press("next")
+	awaitUsers(10, 20)
+	b.press("next")
+	awaitUsers(20, 25)
+	b.want(`next.ariaDisabled === 'true' && document.activeElement === next`)
+
+	b.press(`linkTo('#keys', 'user/21')`)
+	b.awaitText("#explained h3", "user/21 in carts")
+	b.load("location.reload()")
+	awaitUsers(20, 25)
+	b.awaitText("#explained pre", `"total": 4`)
+	b.want(`bucket.value === 'carts' && key.value === 'user/'`)
+
+	b.press("previous")
+	awaitUsers(10, 20)
+	b.eval("history.back()")
+	awaitUsers(20, 25)
+	b.eval("history.back()")
+	b.awaitText("#explained h3", "user/ in carts")
+
+	b.enter("#key", "")
+	b.press(fmt.Sprintf("linkTo('#keys', %q)", markup))
+	b.await(fmt.Sprintf("textOf('#explained pre') === %q && !document.getElementById('parsed')", markup))
+	b.press(`linkTo('#keys', 'order')`)
+	b.await(fmt.Sprintf("textOf('#explained pre') === %q", shownJSON))
+}
+
+// keepFocus checks that a bucket's link keeps the focus while its row changes and moves, and the button while it samples.
+func keepFocus(b *browser, n *henge.Node) {
+	b.t.Helper()
+	b.await(`textOf('#buckets a') === 'carts'`)
+	b.eval(`linkTo('#buckets', 'orders~customer').focus()`)
+	putValue(b.t, n, "orders~customer", "ann/1", strings.Repeat("v", 10_000), henge.WriteOptions{W: henge.All})
+	b.await(`textOf('#buckets a') === 'orders~customer'`)
+	b.want(`document.activeElement === linkTo('#buckets', 'orders~customer')`)
+
+	b.press("sample")
+	b.await(`/^(Sampled at|Cannot)/.test(textOf('#top-note'))`)
+	b.want(`document.activeElement === sample && sample.ariaDisabled === 'false'`)
 }
 
 // runAxe returns the findings of axe-core. It repeats a failed run, because a refresh can replace an element under analysis.
@@ -188,11 +262,15 @@ const runAxe = `(async () => {
 	return found
 })()`
 
-// audit checks the page with axe-core and for horizontal overflow, in both colour schemes, on a desktop and on a phone.
-func audit(b *browser, state string) {
+// audit checks the page with axe-core and for horizontal overflow, in the given colour schemes, on a phone and on a desktop.
+func audit(b *browser, state string, schemes ...string) {
 	b.t.Helper()
-	for _, width := range []int{1280, 390} {
-		for _, scheme := range []string{"light", "dark"} {
+	if b.eval("!globalThis.axe") == true {
+		b.eval(string(must.Get(os.ReadFile(os.Getenv("HENGE_AXE")))(b.t)) + "; 0")
+	}
+
+	for _, width := range []int{390, 1280} {
+		for _, scheme := range schemes {
 			name := fmt.Sprintf("%s-%s-%d", state, scheme, width)
 			b.call("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
 			b.call("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}}, nil)

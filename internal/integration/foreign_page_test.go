@@ -1,3 +1,5 @@
+//go:build unix
+
 package integration
 
 import (
@@ -155,7 +157,7 @@ func TestForeignPage_DevConsole(t *testing.T) {
 	b := startForeignBrowser(t)
 	binary := must.Get(cluster.Build(t.Context(), t.TempDir()))(t)
 
-	_, node, console := startDev(t, binary)
+	_, node, console := startDev(t, binary, 1)
 	c := must.Get(client.New(client.Options{URLs: []string{node}}))(t)
 	t.Cleanup(func() { must.Do(t, c.Close()) })
 	storeValues(t, c.Bucket("default"))
@@ -166,7 +168,7 @@ func TestForeignPage_DevConsole(t *testing.T) {
 	b.await(`document.querySelector('#nodes')?.textContent.includes('n1')`)
 
 	// Without the token, the console names its file.
-	dir, _, console := startDev(t, binary, "--secure")
+	dir, _, console := startDev(t, binary, 1, "--secure")
 	file := filepath.Join(dir, "dev.token")
 	b.call("Page.navigate", object{"url": "http://" + console}, nil)
 	b.await(fmt.Sprintf(`document.querySelector('#banner')?.textContent.includes(%q) && !document.querySelector('#login').hidden`, "cat "+file))
@@ -185,14 +187,13 @@ func TestForeignPage_DevConsole(t *testing.T) {
 	}
 }
 
-// startDev runs henge dev with one node until the test ends. It returns its directory, and the addresses of the node and
-// of the console.
-func startDev(t *testing.T, binary string, flags ...string) (dir, node, console string) {
+// startDev runs henge dev until the test ends. It returns its directory, and the addresses of the first node and of the console.
+func startDev(t *testing.T, binary string, nodes int, flags ...string) (dir, node, console string) {
 	t.Helper()
 	dir = t.TempDir()
 	log := filepath.Join(t.TempDir(), "log")
-	port := must.Get(cluster.FreePorts(t.Context(), 1))(t)
-	args := append([]string{"dev", "--nodes", "1", "--dir", dir, "--base-port", fmt.Sprint(port)}, flags...)
+	port := must.Get(cluster.FreePorts(t.Context(), nodes))(t)
+	args := append([]string{"dev", "--nodes", fmt.Sprint(nodes), "--dir", dir, "--base-port", fmt.Sprint(port)}, flags...)
 	child := must.Get(subprocess.Start(subprocess.Options{Path: binary, Args: args, Log: log}))(t)
 	t.Cleanup(func() {
 		must.Do(t, child.Signal(os.Interrupt))
