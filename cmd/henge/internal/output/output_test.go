@@ -142,11 +142,11 @@ func sampleExplanation() request.Explanation {
 			{R: 1, Found: true, Values: []string{"a1:3"}, Complete: false}, {R: 2, Complete: true}, {R: 3, Error: "quorum not met"},
 		},
 		Summary: &request.KeySummary{
-			KeyContent: request.KeyContent{State: request.KeyValue, Values: []request.ValueState{{ID: "a1-3", Size: 5, Data: []byte("green")}}},
-			Text:       "The key has one value.", Reads: "A read with R=1 can be stale, as when it reaches only n1.",
+			State: request.KeyValue, Values: []request.ValueState{{ID: "a1-3", Size: 5, Data: []byte("green")}},
+			Text: "The key has one value.", Reads: "A read with R=1 can be stale, as when it reaches only n1.",
 			Behind: []request.OutdatedReplica{{
-				KeyContent: request.KeyContent{State: request.KeyValue, Values: []request.ValueState{{ID: "a2-1", Size: 1 << 20}}},
-				Name:       "n1", Text: "n1 is behind: it has an outdated value.",
+				State: request.KeyValue, Values: []request.ValueState{{ID: "a2-1", Size: 1 << 20}},
+				Name: "n1", Text: "n1 is behind: it has an outdated value.",
 			}},
 		},
 	}

@@ -42,11 +42,11 @@ func TestCompactExplanation_Document(t *testing.T) {
 	e.Summary.Text = "The key has a document with 2 fields."
 	e.Summary.Behind = []request.OutdatedReplica{{Name: "n1", Text: "n1 is behind: 2 fields differ."}}
 	e.Summary.Fields = []request.FieldState{
-		{Path: "code\x1b", FieldValue: request.FieldValue{Type: "string", JSON: `"X"`, Expires: sampleTime}},
-		{Path: "tags", FieldValue: request.FieldValue{Type: "set", JSON: `["a","b"]`}, Behind: []request.OutdatedField{
-			{Name: "n1", FieldValue: request.FieldValue{Type: "set", JSON: `["a","c"]`}, Missing: []string{`"b"`}, Extra: []string{`"c"`}},
+		{Path: "code\x1b", Type: "string", JSON: `"X"`, Expires: sampleTime},
+		{Path: "tags", Type: "set", JSON: `["a","b"]`, Behind: []request.OutdatedField{
+			{Name: "n1", Type: "set", JSON: `["a","c"]`, Missing: []string{`"b"`}, Extra: []string{`"c"`}},
 		}},
-		{Path: "note", Behind: []request.OutdatedField{{Name: "n1", FieldValue: request.FieldValue{Type: "number", JSON: "1"}}}},
+		{Path: "note", Behind: []request.OutdatedField{{Name: "n1", Type: "number", JSON: "1"}}},
 	}
 
 	var b bytes.Buffer
