@@ -81,7 +81,7 @@ func (e *entry) countsOp(id [8]byte) bool {
 
 // MayHaveReset reports whether a reset in o may have cancelled one of the update's increments and forgotten it, if an attempt
 // with the given ID was applied at the given time or later.
-func (u *Update) MayHaveReset(o *causal.Object, op causal.OpID, since causal.Stamp) bool {
+func MayHaveReset(o *causal.Object, u *Update, op causal.OpID, since causal.Stamp) bool {
 	for text := range u.Inc {
 		if p, err := parsePath(text); err == nil && o.MayHaveResetIncrement(op, string(p), since) { // Apply reports an invalid path
 			return true

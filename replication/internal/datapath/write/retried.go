@@ -254,7 +254,7 @@ func (m *mutation) checkCounterHistory(current *causal.Object, live []causal.Sib
 		return nil
 	}
 	d, err := document.Of(live) // the edit reports err
-	if err == nil && !d.RemembersSince(req.update, since.UnixMilli()) || req.update.MayHaveReset(current, req.opID, causal.StampOf(since)) {
+	if err == nil && !d.RemembersSince(req.update, since.UnixMilli()) || document.MayHaveReset(current, req.update, req.opID, causal.StampOf(since)) {
 		return fmt.Errorf("%w: the increment of %q in bucket %q may have been applied, but the counter has had too many increments since its first attempt to know; it was not applied again",
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 	}
