@@ -31,7 +31,7 @@ func withExplainedKey(t *testing.T, b ring.Bucket, f func(k *explainedKey)) {
 		must.Get(c.Nodes[0].CreateBucket(t.Context(), b))(t)
 		time.Sleep(time.Second)
 		for _, n := range c.Nodes {
-			must.Get(n.Operator.Govern(request.Govern{Pause: request.WorkClasses()}))(t)
+			must.Get(n.Govern(request.Govern{Pause: request.WorkClasses()}))(t)
 		}
 
 		key, state := storage.Key{Bucket: "b", Key: "k"}, c.Nodes[0].Agent.ClusterState()
@@ -173,7 +173,7 @@ func TestExplain_Hint(t *testing.T) {
 	nodetest.Run(t, 4, func(t *testing.T, c *nodetest.Cluster) {
 		key, p, fallbacks := c.NthKey(0)
 		fallback := fallbacks[0]
-		must.Get(fallback.Operator.Govern(request.Govern{Pause: request.WorkClasses()}))(t)
+		must.Get(fallback.Govern(request.Govern{Pause: request.WorkClasses()}))(t)
 		c.SplitNetwork(fallbacks, p)
 		if s := must.Get(fallback.Explainer.Explain(t.Context(), "default", key))(t).Summary; s.State != request.KeyUnknown {
 			t.Errorf("without any replica, the summary is %+v", s)

@@ -75,7 +75,10 @@ func pauseRepair(t *testing.T, c *testCluster) {
 		body := must.Get(json.Marshal(request.Govern{Pause: request.WorkClasses()}))(t)
 		r := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPut, server.URL+wire.NodeGovernor, bytes.NewReader(body)))(t)
 		r.Header.Set("Content-Type", "application/json")
-		response := must.Get(server.Client().Do(r))(t)
+		response, err := server.Client().Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
 		must.Do(t, response.Body.Close())
 		server.Close()
 		if response.StatusCode != http.StatusOK {

@@ -123,8 +123,10 @@ func newMember(id ring.NodeID, name uint8) ring.Member {
 
 // observe returns what the layout leader knows after a poll.
 func (w *world) observe() Cluster {
-	c := Cluster{Outage: w.outage, HealthyTime: time.Duration(w.elapsed) * tick,
-		View: View{State: w.state, Liveness: map[ring.NodeID]Liveness{}, Reports: map[ring.NodeID]Report{}}}
+	c := Cluster{
+		Outage: w.outage, HealthyTime: time.Duration(w.elapsed) * tick,
+		State: w.state, Liveness: map[ring.NodeID]Liveness{}, Reports: map[ring.NodeID]Report{},
+	}
 	down := filter(w.podsIn(deleted, diskFailed), w.state.IsMember)
 	for _, m := range w.state.Members {
 		switch p := w.pods[m.ID]; p.phase {
