@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
@@ -43,11 +44,11 @@ func (b *browser) shownContent() []string {
 }
 
 // readContent returns what a get of all replicas returns, in the form of shownContent.
-func readContent(t *testing.T, n *henge.Node, bucket, key string) (content []string) {
+func readContent(t *testing.T, bucket kv.Bucket, key string) (content []string) {
 	t.Helper()
 	var value henge.Value
 	retry(t, func() (err error) {
-		value, err = n.Bucket(bucket).Get(t.Context(), key, henge.ReadOptions{R: henge.All})
+		value, err = bucket.Get(t.Context(), key, henge.ReadOptions{R: henge.All})
 		if errors.Is(err, henge.ErrNotFound) {
 			return nil
 		}
@@ -184,7 +185,7 @@ func TestConsole_KeyStates(t *testing.T) {
 	audit(b, "document", "light")
 
 	for name, content := range shown {
-		if want := readContent(t, n1, name[0], name[1]); !slices.Equal(content, want) {
+		if want := readContent(t, n1.Bucket(name[0]), name[1]); !slices.Equal(content, want) {
 			t.Errorf("%s: the console has shown %q, but a get returns %q", name, content, want)
 		}
 	}
@@ -202,7 +203,7 @@ func TestConsole_KeysStayCurrent(t *testing.T) {
 	b, _ := openConsole(t, c)
 	wantShown := func(bucket, key string) {
 		t.Helper()
-		if got, want := b.shownContent(), readContent(t, n1, bucket, key); !slices.Equal(got, want) {
+		if got, want := b.shownContent(), readContent(t, n1.Bucket(bucket), key); !slices.Equal(got, want) {
 			t.Errorf("%s: the console shows %q, but a get returns %q", key, got, want)
 		}
 	}
