@@ -126,19 +126,42 @@ func TestUpgrade_CommandsOfBothReleases(t *testing.T) {
 	c.runCommands("old-after-rise", c.previous, n3)
 }
 
-// A node of this version summarizes a document from the copies that replicas of the previous release have.
+// A node of this version summarizes a document from the copies that replicas of the previous release have, and names the one
+// that is behind.
 func TestUpgrade_ExplainsPreviousReplicas(t *testing.T) {
 	t.Parallel()
 	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
-	n1 := c.Nodes()[0]
+	n1, n3 := c.Nodes()[0], c.Nodes()[2]
 	c.run(c.previous, "bucket", "create", "carts", "--policy", "merge")
 	c.run(c.previous, "merge", "alice", "-b", "carts", "--inc", "visits=2", "--w", "all")
 	c.roll(c.current, n1)
 
-	cluster.Eventually(t, time.Minute, "all replicas have the field", func() (bool, string) {
-		out := c.run(c.current, "explain", "alice", "-b", "carts", "--url", n1.URL, "--pinned")
-		return strings.Contains(out, "The key has a document with 1 field.\nEvery read returns this result."), out
-	})
+	awaitExplanation := func(text string) {
+		t.Helper()
+		cluster.Eventually(t, time.Minute, text, func() (bool, string) {
+			out := c.run(c.current, "explain", "alice", "-b", "carts", "--url", n1.URL, "--pinned")
+			return strings.Contains(out, text), out
+		})
+	}
+	awaitExplanation("The key has a document with 1 field.\nEvery read returns this result.")
+
+	// n3 misses a write, which background work does not repair. A coordinator sends nothing to a node that gossip has dropped.
+	for _, n := range c.Nodes() {
+		must.Get(c.client(n).Govern(t.Context(), request.Govern{Pause: request.WorkClasses()}))(t)
+	}
+	must.Do(t, n3.Pause())
+	c.awaitStatus("only n3 is missing from gossip", func(s request.Status) bool {
+		return !slices.ContainsFunc(s.Members, func(m request.MemberStatus) bool {
+			if m.Name == n3.Name {
+				return m.Document != ring.Name{}
+			}
+			return m.Health != request.HealthUp
+		})
+	}, c.Nodes()[:2]...)
+	c.run(c.current, "merge", "alice", "-b", "carts", "--inc", "orders=1", "--url", n1.URL, "--pinned")
+	must.Do(t, n3.Resume())
+
+	awaitExplanation("The key has a document with 2 fields.\nn3 is behind: 1 field differs.\nA read with R=1 can be stale")
 }
 
 // A backup chain of the previous release continues with the commands of both, in a mixed cluster and after a rollback. Once
