@@ -188,7 +188,7 @@ var selectorCases = []selectorCase{
 	{command: "delete a --yes", flag: "from", value: "b", code: exit.Usage, isSilent: true},
 	{command: "delete a --yes", flag: "before", value: "c", code: exit.Usage, isSilent: true},
 	{command: "delete --yes --prefix b", flag: "bucket", value: "other", changes: "-other/b"},
-	{command: "delete --yes --from a", flag: "prefix", value: "b", changes: "-default/b"},
+	{command: "delete --yes --from a", flag: "prefix", value: "a", changes: "-default/a"},
 	{command: "delete --yes --before z", flag: "from", value: "b", changes: "-default/b"},
 	{command: "delete --yes --from a", flag: "before", value: "b", changes: "-default/a"},
 	{command: "import FLAT --key id", flag: "bucket", value: "other", changes: `other/a={"id":"a","to":"b"}`},
