@@ -38,7 +38,7 @@ func TestBlocks_RepeatVoid(t *testing.T) {
 		"a third void":      {[]int{0, 3}, 6, nil},
 		"over a third void": {[]int{0, 1, 3}, 4, errTooNoisy},
 	} {
-		b := benchmark{options: options{rounds: 4}, log: io.Discard}
+		b := benchmark{rounds: 4, log: io.Discard}
 		err := b.runBlocks(allSystems(), func([]system) (block, error) {
 			return block{Void: slices.Contains(tc.void, len(b.blocks))}, nil
 		})
@@ -50,7 +50,7 @@ func TestBlocks_RepeatVoid(t *testing.T) {
 
 // Each block has every system once, and their order varies.
 func TestBlocks_ShuffleSystems(t *testing.T) {
-	b := benchmark{options: options{rounds: 20}}
+	b := benchmark{rounds: 20}
 	orders := map[string]bool{}
 	err := b.runBlocks([]system{{name: "a"}, {name: "b"}, {name: "c"}}, func(order []system) (block, error) {
 		names := []string{order[0].name, order[1].name, order[2].name}
@@ -69,9 +69,9 @@ func TestBlocks_ShuffleSystems(t *testing.T) {
 // figure beside it.
 func TestLatencyRows_PoolValidBlocks(t *testing.T) {
 	loop := openLoop{workload: loadgen.Mixes[0], rate: 100}
-	b := benchmark{options: options{openLoops: []openLoop{loop}}}
+	b := benchmark{openLoops: []openLoop{loop}}
 	addBlock := func(isVoid bool, latencies histogram) {
-		s := slice{measurement: measurement{System: "Henge", Load: loop.String()}, Latencies: map[string]histogram{"put": latencies}}
+		s := slice{System: "Henge", Load: loop.String(), Latencies: map[string]histogram{"put": latencies}}
 		b.blocks = append(b.blocks, block{Slices: []slice{s}, Void: isVoid})
 	}
 	for range 4 {
@@ -93,9 +93,9 @@ func TestLatencyRows_PoolValidBlocks(t *testing.T) {
 func TestLatencyRows_CompareWithFloor(t *testing.T) {
 	loop := openLoop{workload: loadgen.Mixes[0], rate: 100}
 	sliceOf := func(system, load string, latencies histogram) slice {
-		return slice{measurement: measurement{System: system, Load: load}, Latencies: map[string]histogram{"put": latencies}}
+		return slice{System: system, Load: load, Latencies: map[string]histogram{"put": latencies}}
 	}
-	b := benchmark{options: options{openLoops: []openLoop{loop}}, blocks: []block{
+	b := benchmark{openLoops: []openLoop{loop}, blocks: []block{
 		{Slices: []slice{sliceOf("Henge", loop.String(), histogram{6000: 100}), sliceOf(floorName, "another load", histogram{9000: 100})}},
 		{Slices: []slice{sliceOf(floorName, loop.String(), histogram{9000: 100})}, Void: true},
 	}}

@@ -242,5 +242,3 @@ func runBinary(s nodeConfig, args ...string) (func() error, error) {
 	}
 	return func() error { return errors.Join(c.Signal(os.Interrupt), c.Stop(stopTimeout)) }, nil
 }
-
-var errNoReplica = errors.New("no replica acknowledged the write")

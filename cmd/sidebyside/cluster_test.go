@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 // hengeBinary builds henge from this source tree.
 func hengeBinary(t *testing.T) string {
 	t.Helper()
-	path, err := (&benchmark{options: options{dir: t.TempDir()}}).buildHenge(t.Context())
+	path, err := (&benchmark{dir: t.TempDir()}).buildHenge(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

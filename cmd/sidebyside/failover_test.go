@@ -43,7 +43,7 @@ func TestFailover_ReportsSlowestRequest(t *testing.T) {
 				c := &cluster{sys: system{accessPaths: []accessPath{{open: open}}}, config: nodeConfig{Ports: []int{0, 0, 0, 1, 1, 1, 2, 2, 2}}}
 				client := timeoutTarget{must.Get(openRetrying(t.Context(), c))(t), failoverDeadline}
 
-				b := benchmark{options: options{keys: 10, seconds: 20}}
+				b := benchmark{keys: 10, seconds: 20}
 				result := must.Get(loadgen.Run(t.Context(), client, b.newOpenLoad(mixed, 10, failoverDeadline)))(t)
 
 				got := newMeasurement(result)

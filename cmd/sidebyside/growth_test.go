@@ -40,7 +40,7 @@ func TestFormatFigure_Rounding(t *testing.T) {
 
 // sampleGrowthResults has results for Henge at two sizes and for etcd at one, with the larger one skipped.
 func sampleGrowthResults() *benchmark {
-	return &benchmark{options: options{clients: []int{64}}, idleResults: []idleResult{{"Henge, 4,096 partitions", 1.5}}, growthResults: []growthResult{
+	return &benchmark{clients: []int{64}, idleResults: []idleResult{{"Henge, 4,096 partitions", 1.5}}, growthResults: []growthResult{
 		{System: "Henge", datasetSize: datasetSize{10_000, 1024}, Figures: map[string]float64{putRate: 7000, startSettled: 1.25}},
 		{System: "etcd", datasetSize: datasetSize{10_000, 1024}, Figures: map[string]float64{putRate: 5000}},
 		{System: "Henge", datasetSize: datasetSize{10_000_000, 100}, Figures: map[string]float64{putRate: 3500}},

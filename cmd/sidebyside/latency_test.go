@@ -11,7 +11,7 @@ import (
 )
 
 func TestRounds_AlternateAndLimitPeers(t *testing.T) {
-	b := benchmark{options: options{rounds: 3, peerRounds: 1}}
+	b := benchmark{rounds: 3, peerRounds: 1}
 	var order []string
 	err := b.runRounds([]system{{name: hengeCommand}, {name: hengeBefore}, {name: "etcd"}}, func(sys system, _ int) error { order = append(order, sys.name); return nil })
 	if want := strings.Fields("henge before etcd before henge henge before"); err != nil || !slices.Equal(order, want) {

@@ -57,15 +57,17 @@ func newMedianRow(of []measurement) medianRow {
 		return median(all)
 	}
 
-	r := medianRow{measurement: measurement{System: of[0].System, Load: of[0].Load, Clients: of[0].Clients}, Rounds: len(of)}
-	r.Rate = medianOf(func(p measurement) float64 { return p.Rate })
-	r.P50 = medianOf(func(p measurement) float64 { return p.P50 })
-	r.P99 = medianOf(func(p measurement) float64 { return p.P99 })
-	r.P999 = medianOf(func(p measurement) float64 { return p.P999 })
-	r.Offered = medianOf(func(p measurement) float64 { return p.Offered })
-	r.CPUNodes = medianOf(func(p measurement) float64 { return p.CPUNodes })
-	r.CPULoad = medianOf(func(p measurement) float64 { return p.CPULoad })
-	r.Memory = int64(medianOf(func(p measurement) float64 { return float64(p.Memory) }))
+	r := medianRow{
+		System: of[0].System, Load: of[0].Load, Clients: of[0].Clients, Rounds: len(of),
+		Rate:     medianOf(func(p measurement) float64 { return p.Rate }),
+		P50:      medianOf(func(p measurement) float64 { return p.P50 }),
+		P99:      medianOf(func(p measurement) float64 { return p.P99 }),
+		P999:     medianOf(func(p measurement) float64 { return p.P999 }),
+		Offered:  medianOf(func(p measurement) float64 { return p.Offered }),
+		CPUNodes: medianOf(func(p measurement) float64 { return p.CPUNodes }),
+		CPULoad:  medianOf(func(p measurement) float64 { return p.CPULoad }),
+		Memory:   int64(medianOf(func(p measurement) float64 { return float64(p.Memory) })),
+	}
 
 	for _, p := range of {
 		r.Failed += p.Failed

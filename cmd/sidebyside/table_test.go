@@ -33,7 +33,7 @@ func TestTable_Medians(t *testing.T) {
 }
 
 func TestTable_ListsGuarantees(t *testing.T) {
-	b := benchmark{options: options{clients: []int{16}, rounds: 3, seconds: 1}}
+	b := benchmark{clients: []int{16}, rounds: 3, seconds: 1}
 	all := medianRows(sampleMeasurements(), loads.Names(), b.clients)
 	text := b.formatMarkdown(b.describeSetup(), all)
 	for _, want := range []string{"on disk on two", "in the page cache", "3 requests failed", "400", "medians"} {
