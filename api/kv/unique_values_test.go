@@ -106,11 +106,11 @@ func TestUnique_SeveralValues(t *testing.T) {
 
 // beforeRequest calls f before the request with the given index.
 func beforeRequest(accounts kv.Unique[account], index int, f func()) kv.Unique[account] {
+	var started atomic.Int64 // a repair sends concurrent requests
 	return beforeRequests(accounts, func() {
-		if index == 0 {
+		if earlier := started.Add(1) - 1; earlier == int64(index) {
 			f()
 		}
-		index--
 	})
 }
 
