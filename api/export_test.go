@@ -1,6 +1,11 @@
 package api
 
-import "github.com/hengedb/henge/api/access"
+import (
+	"net"
+	"testing"
+
+	"github.com/hengedb/henge/api/access"
+)
 
 // Route is a row of the route table.
 type Route struct {
@@ -21,3 +26,14 @@ func Routes() []Route {
 
 // SetConnLimit sets the connection limit. Call it before Serve.
 func (f *PortServer) SetConnLimit(conns int) { f.slots = make(chan struct{}, conns) }
+
+// DialPipe serves f until the test ends, and returns a connection to it without any buffer.
+func DialPipe(t *testing.T, f *PortServer) net.Conn {
+	t.Helper()
+	l, stop := servePipes(t, f)
+	t.Cleanup(stop)
+
+	ours, theirs := net.Pipe()
+	l.conns <- theirs
+	return ours
+}

@@ -35,10 +35,12 @@ const maxAutoDiscard = 256 << 10
 // whole body before reading sees the error response instead of a broken pipe.
 const discardTimeout = 2 * time.Second
 
-// writeAndDiscardBody calls write to send an error response, then discards the rest of the request body if it may be
-// too large for net/http to do so.
+// writeAndDiscardBody calls write to send an error response, then discards the rest of the request body unless net/http
+// will. Closing a connection with unread data resets it, which can destroy the response before the client has read it.
 func (c *call) writeAndDiscardBody(write func()) {
-	unread := !c.bodyRead && (c.r.ContentLength > maxAutoDiscard || c.r.ContentLength < 0) && c.r.Header.Get("Expect") == ""
+	length := c.r.ContentLength
+	isLeftUnread := length > maxAutoDiscard || length < 0 || length > 0 && c.r.WantsClose()
+	unread := !c.bodyRead && isLeftUnread && c.r.Header.Get("Expect") == ""
 	conn := http.NewResponseController(c.w)
 	if !unread || conn.EnableFullDuplex() != nil {
 		write()

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/api"
@@ -215,6 +216,30 @@ func TestSocket_DiscardsRejectedBody(t *testing.T) {
 			if status, body := rawRoundTrip(t, conn, "", false); status != c.status {
 				t.Errorf("status %d, want %d: %s", status, c.status, body)
 			}
+		})
+	}
+}
+
+// A node that closed the connection with an unread body would reset it, and a proxy that is still sending would report
+// that instead of the response.
+func TestBody_IsDiscardedBeforeClose(t *testing.T) {
+	for name, lines := range map[string]string{
+		"HTTP/1.0, as from nginx": "HTTP/1.0",
+		"without keep-alive":      "HTTP/1.1\r\nConnection: close",
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const size = 100 << 10
+				conn := api.DialPipe(t, api.NewServer(openNode(t).Handler(), slog.New(slog.DiscardHandler)))
+				head := fmt.Sprintf("PUT /v1/buckets/default/keys/k?w=7x %s\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", lines, size)
+				if status, body := rawRoundTrip(t, conn, head, false); status != http.StatusBadRequest {
+					t.Errorf("status %d, want 400: %s", status, body)
+				}
+
+				if n, err := conn.Write(make([]byte, size)); err != nil {
+					t.Errorf("the node has read only %d bytes of the body: %v", n, err)
+				}
+			})
 		})
 	}
 }

@@ -93,6 +93,9 @@ func (r *Request) Pattern() string {
 	return r.source.Pattern
 }
 
+// WantsClose reports whether the client has asked for its connection to be closed after the response.
+func (r *Request) WantsClose() bool { return r.source != nil && r.source.Close }
+
 // RawPath returns the escaped path exactly as the client sent it. URL.EscapedPath alone is not enough: if the path
 // contains a byte that should have been escaped, it re-encodes the whole path and loses the escaped slashes.
 func RawPath(u *url.URL) string {
