@@ -61,6 +61,10 @@ func (p *proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
+
+		// Like nginx, we have met this expectation ourselves. With it, a node expects no body after a rejection, and would
+		// reset the connection before we have read the response.
+		r.Header.Del("Expect")
 	}
 
 	if handle := p.interceptor.Load(); handle != nil {
