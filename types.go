@@ -21,8 +21,8 @@ const (
 const MaxBatch = request.MaxBatch
 
 // Context is an opaque causal context that identifies the versions seen by a read. A write that carries it replaces
-// exactly those versions. In an lww or linearizable bucket, it does not protect concurrent writes; use [Bucket.Update]
-// or a condition. See [request.Context].
+// exactly those versions. A linearizable bucket rejects the write if the key has changed since. In an lww bucket, a
+// context does not protect concurrent writes; use [Bucket.Update] or a condition. See [request.Context].
 type Context = request.Context
 
 // Count is a quorum size: a positive number, [Quorum] or [All]. See [request.Count] for its methods.
