@@ -61,7 +61,7 @@ func (e readmeExamples) replicaProgram(t *testing.T) string {
 			t.Fatalf("README's program does not have the line %q once", line)
 		}
 	}
-	return strings.NewReplacer(imports, imports+"\"log/slog\"\n\"os\"\n", open, e.options, last, last+"select {}\n").Replace(e.program)
+	return strings.NewReplacer(imports, imports+"\"os\"\n", open, e.options, last, last+"select {}\n").Replace(e.program)
 }
 
 // buildProgram compiles the source of a main package against this module, and returns the executable's path.
