@@ -18,78 +18,82 @@ import (
 // initialBodyBuffer is the initial buffer size for a body of unknown length. The buffer doubles whenever it fills up.
 const initialBodyBuffer = 4 << 10
 
-// readBody reads the request body. A Content-Length above the value size limit is rejected before anything is read. A
-// body of known length gets a buffer of exactly that size, because the store retains the buffer. The bytes count
-// against the node's memory budgets until the caller calls the returned release function.
-func (c *call) readBody() (value []byte, release func(), err error) {
+// receiveBody returns the request body. A Content-Length above the value size limit is rejected before anything is read. A
+// body of known length gets a buffer of exactly that size, because the store retains the buffer. The bytes count against
+// the node's memory budgets until the caller calls releaseBody.
+func (c *call) receiveBody() (value []byte, err error) {
 	limit := c.server.maxValue()
 	length := c.r.ContentLength
 	if length > limit {
-		return nil, releaseNothing, bodyTooLargeError(limit)
+		return nil, bodyTooLargeError(limit)
 	}
 	if length == 0 {
-		return []byte{}, releaseNothing, checkDigests(&c.r.Header, nil)
+		return []byte{}, checkDigests(&c.r.Header, nil)
 	}
 
-	read := c.readChunked
+	c.received = *c.server.newReservation(c.server.receiveBudget)
+	c.stored = *c.server.newReservation(c.server.storeBudget)
+	c.holdsBody = true
 	if length > 0 {
-		read = c.readFixedLength
-		limit = length
+		value, err = c.readFixedLength(length)
+	} else {
+		value, err = c.readChunked(limit)
 	}
-	value, releaseBuffer, err := read(limit)
-	if err != nil {
-		return nil, releaseNothing, err
-	}
-	c.bodyRead = true
-	if err := checkDigests(&c.r.Header, value); err != nil {
-		releaseBuffer()
-		return nil, releaseNothing, err
+	if err == nil {
+		c.bodyRead = true
+		err = checkDigests(&c.r.Header, value)
 	}
 
 	// The body has been received. It now also counts against the budget for values that are being stored.
-	writeReservation := c.server.newReservation(c.server.storeBudget)
-	if err := writeReservation.Await(c.r.Context, int64(len(value))); err != nil {
-		releaseBuffer()
-		return nil, releaseNothing, err
+	if err == nil {
+		err = c.stored.Await(c.r.Context, int64(len(value)))
 	}
-	return value, func() {
-		writeReservation.Leave()
-		releaseBuffer()
-	}, nil
+	if err != nil {
+		c.releaseBody() // the error response may take long
+		return nil, err
+	}
+	return value, nil
 }
 
-func releaseNothing() {}
+// releaseBody releases the memory that receiveBody has reserved, if any.
+func (c *call) releaseBody() {
+	if c.holdsBody {
+		c.holdsBody = false
+		c.stored.Leave()
+		c.received.Leave()
+	}
+}
 
 func bodyTooLargeError(limit int64) error {
 	return problem.Field("body", fmt.Errorf("%w: the limit is %d bytes", request.ErrTooLarge, limit))
 }
 
-func (c *call) readFixedLength(length int64) ([]byte, func(), error) {
-	reservation := c.server.newReservation(c.server.receiveBudget)
-	if err := reservation.Await(c.r.Context, length); err != nil {
-		return nil, releaseNothing, err
+func (c *call) readFixedLength(length int64) ([]byte, error) {
+	if err := c.received.Await(c.r.Context, length); err != nil {
+		return nil, err
 	}
+	if c.exchange != nil {
+		return c.exchange.Call.Value, nil
+	}
+
 	c.extendDeadlines(length)
 	value := make([]byte, length)
 	if n, err := io.ReadFull(c.r.Body, value); err != nil {
-		reservation.Leave()
-		return nil, releaseNothing, bodyReadError(int64(n), err)
+		return nil, bodyReadError(int64(n), err)
 	}
-	return value, reservation.Leave, nil
+	return value, nil
 }
 
 // readChunked reads a body of unknown length. It reserves memory before each growth of the buffer.
-func (c *call) readChunked(limit int64) ([]byte, func(), error) {
+func (c *call) readChunked(limit int64) ([]byte, error) {
 	body := http.MaxBytesReader(c.w, c.r.Body, limit)
-	reservation := c.server.newReservation(c.server.receiveBudget)
 	value := []byte{}
 
 	for {
 		if len(value) == cap(value) {
 			size := max(2*int64(cap(value)), initialBodyBuffer)
-			if err := reservation.Await(c.r.Context, size); err != nil {
-				reservation.Leave()
-				return nil, releaseNothing, err
+			if err := c.received.Await(c.r.Context, size); err != nil {
+				return nil, err
 			}
 			c.extendDeadlines(size)
 			value = append(make([]byte, 0, size), value...)
@@ -98,11 +102,10 @@ func (c *call) readChunked(limit int64) ([]byte, func(), error) {
 		n, err := body.Read(value[len(value):cap(value)])
 		value = value[:len(value)+n]
 		if errors.Is(err, io.EOF) {
-			return value, reservation.Leave, nil
+			return value, nil
 		}
 		if err != nil {
-			reservation.Leave()
-			return nil, releaseNothing, bodyReadError(int64(len(value)), err)
+			return nil, bodyReadError(int64(len(value)), err)
 		}
 	}
 }

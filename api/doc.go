@@ -44,7 +44,7 @@
 //   - The fast path (package quick) parses small, simple key requests itself. It serves 15% more requests than
 //     net/http, and works with any HTTP/1.1 client.
 //   - Frames (wire.Frame, also served by package quick) multiplex the Go client's requests over one connection. They
-//     save a fifth of the CPU time of a put.
+//     carry binary calls (wire.Call), which frames.go converts for the checks that all transports share.
 //
 // None of the three can replace another, and each adds code to maintain, so do not add a fourth.
 //

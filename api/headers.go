@@ -21,7 +21,7 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	}
 
 	params := &c.params
-	opts = request.WriteOptions{W: params.w, Strict: params.strict, Unsynced: params.unsynced, Timeout: timeout, Trace: c.traceparent}
+	opts = request.WriteOptions{W: params.w, Strict: params.strict, Unsynced: params.unsynced, Timeout: timeout}
 	if conds, err = parseWritePreconditions(c.r); err != nil {
 		return opts, conds, err
 	}
@@ -58,9 +58,7 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	return opts, conds, problem.Field(wire.Idempotency, request.CheckWrite(request.WriteOptions{OpID: opts.OpID}))
 }
 
-// requestTimeout returns the timeout for the HTTP request. In order of precedence, it comes from the timeout query
-// parameter, the cluster settings or the Henge-Default-Timeout header. A result of 0 makes the coordinator use the
-// cluster setting or its built-in default.
+// requestTimeout is chooseTimeout for the query parameter timeout and the header Henge-Default-Timeout.
 func (c *call) requestTimeout() (time.Duration, error) {
 	sent := c.r.Header.Values(wire.DefaultTimeout)
 	if sent == nil {
@@ -68,15 +66,9 @@ func (c *call) requestTimeout() (time.Duration, error) {
 	}
 	suggested, err := parseTimeout(strings.Join(sent, ", "))
 	if err != nil {
-		return 0, problem.Field(wire.DefaultTimeout, fmt.Errorf("%w: %w", request.ErrBadParam, err))
+		return 0, paramError(wire.DefaultTimeout, err)
 	}
-	if c.params.timeout != 0 {
-		return c.params.timeout, nil
-	}
-	if s, err := c.server.admin.Settings(); err != nil || s.TimeoutMillis != 0 {
-		return 0, nil //nolint:nilerr // without settings, the coordinator rejects the request anyway
-	}
-	return suggested, nil
+	return c.chooseTimeout(c.params.timeout, suggested), nil
 }
 
 // parseHengeHeaders parses the headers that begin with "Henge-". It rejects unknown ones, because a write whose context

@@ -75,13 +75,12 @@ func (c *call) sendBodyTo(w io.Writer, body []byte) (err error) {
 
 	var sent atomic.Int64 // bytes written to the client; monitorReader makes it negative if the client is too slow
 	var monitor sync.WaitGroup
-	conn := http.NewResponseController(c.w)
 	done := make(chan struct{})
 	monitor.Go(func() { c.monitorReader(&sent, done) })
 
 	// Send in pieces, so that each gets a new deadline and the monitor sees the progress.
 	for len(body) > 0 && err == nil {
-		_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the writer does not support deadlines
+		c.setWriteDeadline(time.Now().Add(writeTimeout))
 		if sent.Load() < 0 {
 			err = os.ErrDeadlineExceeded
 			break
@@ -95,6 +94,14 @@ func (c *call) sendBodyTo(w io.Writer, body []byte) (err error) {
 	close(done)
 	monitor.Wait()
 	return err
+}
+
+func (c *call) setWriteDeadline(t time.Time) {
+	if c.exchange != nil {
+		_ = c.exchange.SetWriteDeadline(t) // if the connection is closed, the next write reports it
+		return
+	}
+	_ = http.NewResponseController(c.w).SetWriteDeadline(t) // fails only if the writer does not support deadlines
 }
 
 // monitorReader aborts the response if, within one rateCheckInterval, the client reads slower than minTransferRate and
@@ -115,8 +122,8 @@ func (c *call) monitorReader(sent *atomic.Int64, done <-chan struct{}) {
 		totalSent := sent.Load()
 		shortages := c.server.sendBudget.Shortages()
 		if shortages > prevShortages && totalSent-prevSent < minTransferRate*int64(rateCheckInterval/time.Second) {
-			sent.Store(math.MinInt64)                                        // stops sendBodyTo from renewing the deadline
-			_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now()) // fails only if the writer does not support deadlines
+			sent.Store(math.MinInt64) // stops sendBodyTo from renewing the deadline
+			c.setWriteDeadline(time.Now())
 		}
 		prevSent = totalSent
 		prevShortages = shortages

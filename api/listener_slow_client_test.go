@@ -39,12 +39,12 @@ func TestSlowClient_ReadDeadlineScalesWithBody(t *testing.T) {
 				}
 				f := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					c := &call{server: s, w: w, r: inbound.FromHTTP(r)}
-					_, release, err := c.readBody()
+					_, err := c.receiveBody()
 					if err != nil {
 						c.fail(err)
 						return
 					}
-					release()
+					c.releaseBody()
 					w.WriteHeader(http.StatusNoContent)
 				}), s.log)
 

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func (tlsOnly) PlaintextHint() string         { return "" }
 func serveFront(t *testing.T, secure bool, h http.Handler) Options {
 	t.Helper()
 	l := must.Get((&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
-	server, o := api.NewServer(h, slog.New(slog.DiscardHandler)), Options{URLs: []string{"http://" + l.Addr().String()}, Cluster: "c"}
+	server, o := api.NewServer(WithCalls(h), slog.New(slog.DiscardHandler)), Options{URLs: []string{"http://" + l.Addr().String()}, Cluster: "c"}
 	if secure {
 		certified := httptest.NewTLSServer(nil) // only for its certificate
 		t.Cleanup(certified.Close)
@@ -378,7 +379,7 @@ func TestFrames_IDWraparound(t *testing.T) {
 	l.node = &nodePool{endpoint: at, open: map[*frameConn]struct{}{l: {}}, shared: l}
 	c.pool.nodes[at] = l.node
 	for range 3 {
-		x := c.newFrameCall(t.Context(), &operation{method: http.MethodGet, key: "k", rawPath: "/k"}, c.seeds[0], attemptParams{left: time.Second})
+		x := c.newFrameCall(t.Context(), &operation{call: &wire.Call{Op: wire.OpGet}}, c.seeds[0], attemptParams{left: time.Second})
 		if x == nil {
 			t.Fatal("the request was not framed")
 		}
@@ -397,10 +398,22 @@ func TestFrames_WaitInSynctestBubble(t *testing.T) {
 	for range 10 {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			(&frameCall{done: make(chan struct{})}).waitShared(t.Context(), began.Add(time.Second))
+			(&frameCall{waiter: &waiter{}}).waitShared(t.Context(), began.Add(time.Second))
 			if d := time.Since(began); d != time.Second {
 				t.Errorf("waited for %v, want 1s", d)
 			}
 		})
+	}
+}
+
+func TestEndpointOf_Hosts(t *testing.T) {
+	for raw, want := range map[string]string{
+		"http://127.0.0.1:7420": "127.0.0.1:7420", "http://[::1]": "[::1]:80", "http://n1": "n1:80",
+		"https://n1:443": "n1:443", "https://n1": "n1:443", "http://[fe80::1%25en0]:80": "", "http://bücher:80": "",
+	} {
+		u := must.Get(url.Parse(raw))(t)
+		if got := endpointOf(u).addr; got != want {
+			t.Errorf("%s: %q, want %q", raw, got, want)
+		}
 	}
 }

@@ -7,12 +7,14 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -131,28 +133,45 @@ func TestFrames_OutcomeAfterBrokenConnection(t *testing.T) {
 	}
 }
 
-// If the node's frame parser rejects a request that the client considered simple, the client resends it through
-// net/http.
-func TestFrames_RejectedRequestFallsBackToHTTP(t *testing.T) {
-	for _, host := range []string{"n_0", "n~0"} {
-		t.Run(host, inBubble(func(t *testing.T) {
-			o := serveInMemory(t, &fakeNode{})
-			network, ok := o.HTTP.Transport.(*http.Transport)
-			if !ok {
-				t.Fatal("unexpected transport type")
+// A client keeps working while its node lacks the client's encoding, as release 0.13.0 does. It repeats the upgrade rarely,
+// but multiplexes again once the node has been replaced.
+func TestFrames_ResumeAfterNodeUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := serveInMemory(t, &fakeNode{})
+		transport, ok := o.HTTP.Transport.(*http.Transport)
+		if !ok {
+			t.Fatal("unexpected transport type")
+		}
+
+		var isUpgraded atomic.Bool
+		var upgrades atomic.Int64
+		dial := transport.DialContext
+		transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if network == framesNetwork && !isUpgraded.Load() {
+				upgrades.Add(1)
+				network = "tcp" // net/http serves the upgrade as a request for /livez
 			}
-			dial := network.DialContext
-			network.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) { return dial(ctx, network, "n0:80") }
-			o.URLs, o.Pinned, o.Attempts = []string{"http://" + host}, true, 1
-			c := openClient(t, o)
-			warmUpFrames(t, c)
-			for range 3 {
-				if _, err := c.Bucket("b").Put(t.Context(), "k", []byte("v"), henge.WriteOptions{}); err != nil {
-					t.Error(err)
-				}
+			return dial(ctx, network, addr)
+		}
+		o.Pinned = true
+		c := openClient(t, o)
+		putFor := func(d time.Duration) {
+			for range d / time.Second {
+				must.Get(c.Bucket("b").Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
+				time.Sleep(time.Second)
 			}
-		}))
-	}
+		}
+
+		putFor(80 * time.Second)
+		if upgrades.Load() != 3 || c.FrameConns() != 0 {
+			t.Errorf("%d upgrade attempts and %d framed connections, want 3 and 0", upgrades.Load(), c.FrameConns())
+		}
+		isUpgraded.Store(true)
+		putFor(32 * time.Second)
+		if c.FrameConns() != 1 {
+			t.Errorf("%d framed connections to the upgraded node, want 1", c.FrameConns())
+		}
+	})
 }
 
 // tornConn fails halfway through the next write once tears is set.

@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"errors"
-	"math"
-	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -62,14 +60,10 @@ func (r *clockReading) ageAt(now time.Duration) time.Duration {
 	return age
 }
 
-// learnTime records the cluster time from a response header that has just arrived.
-func (c *Client) learnTime(n *node, header http.Header) {
-	values := header[wire.Time]
-	if len(values) != 1 {
-		return
-	}
-	millis, err := strconv.ParseInt(values[0], 10, 64)
-	if err != nil {
+// learnTime records the cluster time from a response that has just arrived.
+func (c *Client) learnTime(n *node, r *reply) {
+	millis, ok := r.clusterTime()
+	if !ok {
 		return
 	}
 
@@ -93,10 +87,17 @@ func (p attemptParams) addHeaders(o *operation, add func(name, value string)) {
 	if p.sendsDeadline {
 		add(wire.AttemptDeadline, strconv.FormatInt(p.deadline, 10))
 	}
-	if p.isRetry && o.writesKeys() {
-		age := time.Since(o.firstSent) + p.suspended
-		add(wire.RetryAge, strconv.FormatInt(min(age.Milliseconds(), math.MaxUint32), 10))
+	if age := p.retryAge(o); age > 0 {
+		add(wire.RetryAge, formatAge(age))
 	}
+}
+
+// retryAge returns request.WriteOptions.RetryAge for the attempt, which is positive for the retry of a write.
+func (p attemptParams) retryAge(o *operation) time.Duration {
+	if !p.isRetry || !o.writesKeys() {
+		return 0
+	}
+	return max(time.Since(o.firstSent)+p.suspended, 1)
 }
 
 // newAttempt returns the state of an attempt that is about to be sent to n.
@@ -161,7 +162,8 @@ func (cl *call) mayHideCopy(t *attemptState, r *reply) bool {
 	}
 
 	// A response without the time comes from a node that has not checked the deadline.
-	mayBeLate := r.header[wire.Time] == nil && cl.c.now() >= cl.history.expiryOf(t.id)
+	_, hasTime := r.clusterTime()
+	mayBeLate := !hasTime && cl.c.now() >= cl.history.expiryOf(t.id)
 	return errors.Is(t.err, request.ErrAttemptExpired) || mayBeLate && request.Retryable(t.err)
 }
 

@@ -18,6 +18,10 @@ var errMalformedResponse = errors.New("malformed response")
 // decodeValue decodes the response to a read. An error response has no value, but its headers still carry the causal
 // context and the number of nodes that responded.
 func decodeValue(r *reply) (request.Value, error) {
+	if r.framed != nil {
+		return r.framed.Value, nil
+	}
+
 	v := request.Value{Context: request.Context(r.header.Get(wire.Context)), ETag: decodeETag(r.header)}
 	var err error
 	if answers := r.header.Get(wire.Answers); answers != "" {
@@ -100,6 +104,12 @@ func decodeSibling(r *reply) request.Sibling {
 
 // decodeReceipt decodes the response to a write.
 func decodeReceipt(r *reply, o request.WriteOptions) (request.Receipt, error) {
+	if r.framed != nil && r.framed.HasReceipt {
+		receipt := r.framed.Receipt
+		receipt.OpID = o.OpID
+		return receipt, nil
+	}
+
 	receipt, err := wire.ParseReceipt(r.header.Get(wire.Acks))
 	if err != nil {
 		return request.Receipt{}, fmt.Errorf("%w: %w", errMalformedResponse, err)

@@ -81,7 +81,7 @@ func serveInMemory(t *testing.T, h ...http.Handler) client.Options {
 		hosts[host+":80"] = l
 		server := &http.Server{Handler: h, ReadHeaderTimeout: time.Minute, WriteTimeout: time.Hour, IdleTimeout: time.Hour, ErrorLog: log.New(io.Discard, "", 0)}
 		lane := &quick.Lane{
-			Server: server, Takes: func(string) bool { return true }, HungUp: func(context.Context) bool { return false }, Ended: func() {},
+			Server: server, Calls: client.WithCalls(h), Takes: func(string) bool { return true }, HungUp: func(context.Context) bool { return false }, Ended: func() {},
 		}
 		if _, isOther := h.(otherService); !isOther {
 			lanes[host+":80"] = lane

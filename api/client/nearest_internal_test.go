@@ -19,7 +19,8 @@ func TestNearest_NearCacheKeepsCoordinator(t *testing.T) {
 	v := &topology{coordinators: map[string]string{"b": ring.CoordinatorNearest}}
 	for b, want := range map[*Bucket]bool{c.Bucket("b"): true, near.Bucket: false} {
 		for _, method := range []string{http.MethodGet, http.MethodPut} {
-			op := must.Get(b.newKeyOp("test", method, "k", 0))(t)
+			op := must.Get(b.newKeyOp("test", "k", 0))(t)
+			op.method = method
 			if op.write = method == http.MethodPut; v.mayUseNearest(op) != want {
 				t.Errorf("%s may use the nearest replica: %t, want %t", method, !want, want)
 			}

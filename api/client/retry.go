@@ -105,6 +105,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 		return r, nil
 	}
 
+	o.prepareHTTP()
 	callCtx, cancel := context.WithDeadlineCause(ctx, o.end, request.ErrTimeout)
 	defer o.body.release()
 	defer cancel() // cancels attempts that are still in flight
@@ -138,15 +139,15 @@ func (cl *call) tryInline(ctx context.Context, n *node, x *frameCall) *reply {
 	}
 	x.finish(true)
 	cl.recordLoad(&cl.attempts[0])
-	cl.c.learnTime(n, r.header)
+	cl.c.learnTime(n, r)
 	n.recordResponse(cl.c.now() - cl.attempts[0].began)
 	return r
 }
 
 // acceptReply reports whether a successful response came from the expected cluster, and if so marks the node healthy.
 func (cl *call) acceptReply(n *node, r *reply) bool {
-	cl.c.learnClusterID(n, r.header)
-	if cl.c.verifyCluster(n, cl.op, r.status, r.header, nil) != nil {
+	cl.c.learnClusterID(n, r)
+	if cl.c.verifyCluster(n, cl.op, r, nil) != nil {
 		return false
 	}
 	cl.c.maybeRefresh()

@@ -28,12 +28,20 @@ type ImportedToken = wire.ImportedToken
 
 // addAuthHeader calls add with the Authorization header, if the client has a token.
 func (c *Client) addAuthHeader(add func(name, value string)) {
+	if value := c.authorization(); value != "" {
+		add("Authorization", value)
+	}
+}
+
+// authorization returns the value of the Authorization header, or "" if the client has no token.
+func (c *Client) authorization() string {
 	if c.token == nil {
-		return
+		return ""
 	}
 	if token := strings.TrimSpace(c.token()); token != "" {
-		add("Authorization", "Bearer "+token)
+		return "Bearer " + token
 	}
+	return ""
 }
 
 // reloadCredentials calls Options.Reload, which must be set.

@@ -117,12 +117,18 @@ func causesOf(quorumErr *request.QuorumError) []string {
 // toMillis converts d to fractional milliseconds with microsecond precision.
 func toMillis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// Write sends p as the HTTP response.
-func Write(w http.ResponseWriter, p Problem) {
+// Encode returns the JSON form of p, and the whole seconds after which the client may retry, or 0.
+func Encode(p Problem) (body []byte, retryAfter time.Duration) {
 	body, err := json.Marshal(p)
 	if err != nil { // unreachable for a Problem returned by Of
 		body = []byte(`{"type":"urn:henge:problem:internal","title":"Internal error","status":500,"code":"internal","retryable":false}`)
 	}
+	return body, p.retryAfter.Truncate(time.Second)
+}
+
+// Write sends p as the HTTP response.
+func Write(w http.ResponseWriter, p Problem) {
+	body, retryAfter := Encode(p)
 	body = append(body, '\n') // keeps the shell prompt on its own line after curl
 
 	setHeader(w, "Content-Type", ContentType)
@@ -130,8 +136,8 @@ func Write(w http.ResponseWriter, p Problem) {
 	setHeader(w, "Content-Length", strconv.Itoa(len(body)))
 	setHeader(w, "X-Content-Type-Options", "nosniff")
 	setHeader(w, "Cache-Control", "no-store") // errors are transient
-	if p.retryAfter > 0 {
-		setHeader(w, "Retry-After", strconv.Itoa(int(p.retryAfter/time.Second)))
+	if retryAfter > 0 {
+		setHeader(w, "Retry-After", strconv.Itoa(int(retryAfter/time.Second)))
 	}
 	w.WriteHeader(p.Status)
 	// The status has been sent, so a write error can only mean that the client disconnected.

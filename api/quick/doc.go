@@ -10,10 +10,11 @@
 // and hands the connection over to net/http on anything else. net/http therefore remains the authority on which
 // requests are valid, and produces all protocol errors.
 //
-// The Go client upgrades its connections to Henge's own multiplexing protocol, in which each small request travels in
-// one wire.Frame. Many requests then share a connection, and responses are sent as they become ready, in any order.
+// The Go client upgrades its connections to Henge's own multiplexing protocol, in which each small request travels as
+// a binary wire.Call in one wire.Frame. Many requests then share a connection, and replies are sent as they become ready,
+// in any order. A frame that is not a valid call closes the connection.
 //
 // All three transports are needed. Only net/http implements all of HTTP. The fast path serves 15% more requests, for
-// any HTTP client. The multiplexing protocol saves a fifth of the CPU time of a put, but only the Go client supports
-// it.
+// any HTTP client. The multiplexing protocol shares system calls among requests and has no text to parse, but only
+// the Go client supports it.
 package quick

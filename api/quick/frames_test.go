@@ -1,13 +1,10 @@
 package quick
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log"
-	"maps"
 	"net"
 	"net/http"
 	"runtime"
@@ -20,6 +17,7 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
 )
 
 // frameClient is the client side of a framed connection.
@@ -29,12 +27,23 @@ type frameClient struct {
 	lane *Lane
 }
 
+// callFunc is a CallHandler that returns the data of its reply.
+type callFunc func(*Exchange) string
+
+func (h callFunc) ServeCall(x *Exchange) {
+	data := []byte(h(x))
+	reply := &wire.Reply{Value: request.Value{Siblings: []request.Sibling{{Data: data, Size: len(data)}}}}
+	_, _ = x.Write(x.WriteHead(reply)) // an error closes the connection
+}
+
+func echoValue(x *Exchange) string { return string(x.Call.Value) }
+
 // dialFramed serves h on a new Lane, connects to it and upgrades to frames.
-func dialFramed(t testing.TB, h http.HandlerFunc) *frameClient {
+func dialFramed(t testing.TB, h CallHandler) *frameClient {
 	t.Helper()
-	server := &http.Server{IdleTimeout: time.Hour, WriteTimeout: time.Minute, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0), Handler: h}
+	server := &http.Server{IdleTimeout: time.Hour, WriteTimeout: time.Minute, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
 	ended := make(chan struct{})
-	lane := &Lane{Server: server, Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
+	lane := &Lane{Server: server, Calls: h, Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
 	client, theirs := net.Pipe()
 	lane.Take(theirs)
 	t.Cleanup(func() {
@@ -52,11 +61,11 @@ func dialFramed(t testing.TB, h http.HandlerFunc) *frameClient {
 	return &frameClient{Conn: client, lane: lane}
 }
 
-func appendRequestFrame(b []byte, id uint32, alone bool, request string) []byte {
-	return wire.AppendFrame(b, id, alone, func(b []byte) []byte { return append(b, request...) })
+// appendPut appends a frame that puts value.
+func appendPut(b []byte, id uint32, alone bool, value string) []byte {
+	b, _ = wire.AppendCall(b, id, alone, &wire.Call{Op: wire.OpPut, Value: []byte(value)}) // a declined call gets no reply
+	return b
 }
-
-func getRequest(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
 
 // nextFrame reads one response frame.
 func (c *frameClient) nextFrame() (wire.Frame, error) {
@@ -74,7 +83,7 @@ func (c *frameClient) nextFrame() (wire.Frame, error) {
 	}
 }
 
-// readResponses reads n responses, and returns their status and body by frame ID.
+// readResponses reads n responses, and returns their data by frame ID.
 func (c *frameClient) readResponses(t testing.TB, n int) map[uint32]string {
 	t.Helper()
 	all, raw := make(map[uint32]string), make(map[uint32][]byte)
@@ -86,16 +95,9 @@ func (c *frameClient) readResponses(t testing.TB, n int) map[uint32]string {
 		if raw[f.ID] = append(raw[f.ID], f.Data...); f.Flag {
 			continue
 		}
-		response, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(raw[f.ID])), nil)
-		if err != nil {
-			t.Fatalf("%q: %v", raw[f.ID], err)
-		}
-		body, err := io.ReadAll(response.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = response.Body.Close()
-		all[f.ID] = fmt.Sprint(response.StatusCode, " ", string(body))
+		var reply wire.Reply
+		must.Do(t, reply.Decode(raw[f.ID]))
+		all[f.ID] = string(reply.Value.Latest())
 	}
 	return all
 }
@@ -103,16 +105,15 @@ func (c *frameClient) readResponses(t testing.TB, n int) map[uint32]string {
 // A slow request does not delay the responses to later ones, and each handler sees its own request's body.
 func TestFrames_OutOfOrderResponses(t *testing.T) {
 	on := make(chan struct{})
-	c := dialFramed(t, func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if r.URL.Path == "/slow" {
+	c := dialFramed(t, callFunc(func(x *Exchange) string {
+		if echoValue(x) == "slow" {
 			<-on
 		}
-		_, _ = fmt.Fprint(w, r.URL.Path, string(body), err)
-	})
-	input := appendRequestFrame(nil, 1, false, getRequest("/slow"))
+		return echoValue(x)
+	}))
+	input := appendPut(nil, 1, false, "slow")
 	for id := uint32(2); id < 9; id++ {
-		input = appendRequestFrame(input, id, false, fmt.Sprintf("PUT /%d HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n-%d", id, id))
+		input = appendPut(input, id, false, fmt.Sprint(id))
 	}
 	go func() { // send in small writes, so that later reads overwrite the input buffer
 		for len(input) > 0 {
@@ -121,71 +122,70 @@ func TestFrames_OutOfOrderResponses(t *testing.T) {
 		}
 	}()
 	for id, got := range c.readResponses(t, 7) {
-		if want := fmt.Sprintf("200 /%d-%d<nil>", id, id); got != want {
+		if want := fmt.Sprint(id); got != want {
 			t.Errorf("response %d is %q, want %q", id, got, want)
 		}
 	}
 	close(on)
-	if got := c.readResponses(t, 1)[1]; got != "200 /slow<nil>" {
+	if got := c.readResponses(t, 1)[1]; got != "slow" {
 		t.Errorf("slow response: %q", got)
 	}
 }
 
-// Headers are sanitized as by net/http, so that user input cannot inject a header.
-func TestHeader_MatchesNetHTTP(t *testing.T) {
-	for name, tc := range map[string]struct {
-		set   []headerField // set first, with SetHeader
-		asMap http.Header   // set afterwards, through the map
-	}{
-		"fields":     {set: []headerField{{"Spaced", " a\t"}, {"Plain", "old"}, {"Empty", ""}, {"Utf8", "é"}, {"Plain", "a b"}}},
-		"line break": {set: []headerField{{"Plain", "a"}, {"Broken", "a\r\nInjected: b"}}},
-		"map": {
-			set:   []headerField{{"Plain", "a"}, {"Twice", "old"}},
-			asMap: http.Header{"Twice": {"a", "b"}, "None": {}, "Broken": {"a\r\nInjected: b"}, "Bad\r\nName": {"a"}},
-		},
-	} {
-		w, header := &responseWriter{framed: &framedConn{}}, http.Header{}
-		early := w.Header()                      // a handler may keep the map from before SetHeader
-		w.SetHeader("Cache-Control", "no-store") // omitted from frames
-		for _, f := range tc.set {
-			w.SetHeader(f.name, f.value)
-			header.Set(f.name, f.value)
+// Values of all sizes pass through the connection's changing buffers unharmed.
+func TestFrames_ValueSizes(t *testing.T) {
+	c := dialFramed(t, callFunc(echoValue))
+	sizes := []int{0, 1, initialBufferSize, maxBufferedBody, maxBufferSize, 3, wire.MaxFrame - 100, 1000, maxBufferSize / 2}
+	valueOf := func(id int) string { return strings.Repeat(fmt.Sprint(id), sizes[id]) }
+	for _, alone := range []bool{false, true, false} {
+		var input []byte
+		for id := range sizes {
+			input = appendPut(input, uint32(id), alone, valueOf(id))
 		}
-		maps.Copy(early, tc.asMap)
-		maps.Copy(header, tc.asMap)
-
-		var want bytes.Buffer
-		must.Do(t, header.Write(&want))
-		if got := string(w.header.appendTo(nil, w.omitsHeader)); got != want.String() {
-			t.Errorf("%s: got header %q, want %q", name, got, &want)
+		var writer sync.WaitGroup
+		writer.Go(func() { _, _ = c.Write(input) }) // a failure shows in the replies
+		for id, got := range c.readResponses(t, len(sizes)) {
+			if got != valueOf(int(id)) {
+				t.Errorf("reply %d has %d bytes, beginning with %.10q", id, len(got), got)
+			}
 		}
+		writer.Wait()
 	}
 }
 
-// A frame that is not a simple request gets a 400, and the connection stays open. An oversized frame closes it.
+type rawCallFunc func(*Exchange)
+
+func (h rawCallFunc) ServeCall(x *Exchange) { h(x) }
+
+// The fields of a reply can exceed a frame.
+func TestFrames_LargeHead(t *testing.T) {
+	want := wire.Reply{Problem: strings.Repeat("p", 2*wire.MaxFrame)}
+	c := dialFramed(t, rawCallFunc(func(x *Exchange) { x.WriteHead(&want) }))
+	must.Get(c.Write(appendPut(nil, 1, false, "")))(t)
+	c.readResponses(t, 1)
+}
+
+// Input that is no call, and a reply that is incomplete, close the connection.
 func TestFrames_Invalid(t *testing.T) {
-	c := dialFramed(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "seen") })
-	for i, input := range []string{"", "no HTTP", getRequest("/a") + getRequest("/b"), "GET /a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nv"} {
-		for _, alone := range []bool{false, true} {
-			if _, err := c.Write(appendRequestFrame(nil, uint32(i), alone, input)); err != nil {
-				t.Fatal(err)
-			}
-			if got := c.readResponses(t, 1)[uint32(i)]; !strings.HasPrefix(got, "400 ") || !strings.Contains(got, "send it as HTTP") {
-				t.Errorf("%q: %s", input, got)
-			}
+	rawFrame := func(data string) []byte { return append(wire.Frame{Data: []byte(data)}.AppendHeader(nil), data...) }
+	unexpected := func(*Exchange) { t.Error("the handler was called") }
+	value := request.Value{Siblings: []request.Sibling{{Data: []byte("v"), Size: 1}}}
+	for name, tc := range map[string]struct {
+		input   []byte
+		handler rawCallFunc
+	}{
+		"empty frame":  {rawFrame(""), unexpected},
+		"HTTP text":    {rawFrame(getRequest("/a")), unexpected},
+		"4 GiB frame":  {[]byte("\xff\xff\xff\xff\x00\x00\x00\x01"), unexpected},
+		"no reply":     {appendPut(nil, 1, false, ""), func(*Exchange) {}},
+		"missing data": {appendPut(nil, 1, false, ""), func(x *Exchange) { x.WriteHead(&wire.Reply{Value: value}) }},
+		"panic":        {appendPut(nil, 1, true, ""), func(*Exchange) { panic("planted") }},
+	} {
+		c := dialFramed(t, tc.handler)
+		must.Get(c.Write(tc.input))(t)
+		if f, err := c.nextFrame(); err == nil {
+			t.Errorf("%s: got the response %+v", name, f)
 		}
-	}
-	if _, err := c.Write(appendRequestFrame(nil, 9, true, getRequest("/a"))); err != nil {
-		t.Fatal(err)
-	}
-	if got := c.readResponses(t, 1)[9]; got != "200 seen" {
-		t.Errorf("valid frame after invalid ones: %q", got)
-	}
-	if _, err := c.Write([]byte("\xff\xff\xff\xff\x00\x00\x00\x01")); err != nil {
-		t.Fatal(err)
-	}
-	if f, err := c.nextFrame(); err == nil {
-		t.Errorf("a 4 GiB frame got the response %+v", f)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestFrames_DeclaredSizeAllocatesNothing(t *testing.T) {
 	var before, after runtime.MemStats
 	all := make([]*frameClient, conns)
 	for i := range all {
-		all[i] = dialFramed(t, func(http.ResponseWriter, *http.Request) {})
+		all[i] = dialFramed(t, callFunc(echoValue))
 	}
 	runtime.ReadMemStats(&before)
 	for _, c := range all {
@@ -213,13 +213,13 @@ func TestFrames_DeclaredSizeAllocatesNothing(t *testing.T) {
 func TestFrames_Backpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seen atomic.Int64
-		c := dialFramed(t, func(w http.ResponseWriter, _ *http.Request) {
+		c := dialFramed(t, callFunc(func(*Exchange) string {
 			seen.Add(1)
-			_, _ = w.Write(make([]byte, maxBufferedBody))
-		})
+			return string(make([]byte, maxBufferedBody-100))
+		}))
 		go func() {
 			for id := uint32(0); ; id++ {
-				if _, err := c.Write(appendRequestFrame(nil, id, false, getRequest("/a"))); err != nil {
+				if _, err := c.Write(appendPut(nil, id, false, "a")); err != nil {
 					return
 				}
 			}
@@ -237,12 +237,13 @@ func TestFrames_CanceledOnDisconnect(t *testing.T) {
 	var at, gone sync.WaitGroup
 	at.Add(3)
 	gone.Add(3)
-	c := dialFramed(t, func(_ http.ResponseWriter, r *http.Request) {
+	c := dialFramed(t, callFunc(func(x *Exchange) string {
 		at.Done()
-		<-r.Context().Done()
+		<-x.Context().Done()
 		gone.Done()
-	})
-	if _, err := c.Write(appendRequestFrame(appendRequestFrame(appendRequestFrame(nil, 1, false, getRequest("/a")), 2, false, getRequest("/b")), 3, false, getRequest("/c"))); err != nil {
+		return ""
+	}))
+	if _, err := c.Write(appendPut(appendPut(appendPut(nil, 1, false, "a"), 2, false, "b"), 3, false, "c")); err != nil {
 		t.Fatal(err)
 	}
 	at.Wait()
@@ -250,14 +251,15 @@ func TestFrames_CanceledOnDisconnect(t *testing.T) {
 	gone.Wait()
 }
 
-// Shutdown finishes the requests in flight, sends "Connection: close", and closes the connection.
+// Shutdown finishes the requests in flight, announces the end in their replies, and closes the connection.
 func TestShutdown_FinishesFramedRequests(t *testing.T) {
 	at, on := make(chan struct{}), make(chan struct{})
-	c := dialFramed(t, func(http.ResponseWriter, *http.Request) {
+	c := dialFramed(t, callFunc(func(*Exchange) string {
 		close(at)
 		<-on
-	})
-	if _, err := c.Write(appendRequestFrame(nil, 1, false, getRequest("/a"))); err != nil {
+		return ""
+	}))
+	if _, err := c.Write(appendPut(nil, 1, false, "a")); err != nil {
 		t.Fatal(err)
 	}
 	<-at
@@ -267,7 +269,8 @@ func TestShutdown_FinishesFramedRequests(t *testing.T) {
 		runtime.Gosched()
 	}
 	close(on)
-	if f, err := c.nextFrame(); err != nil || !strings.Contains(string(f.Data), "Connection: close\r\n") {
+	var reply wire.Reply
+	if f, err := c.nextFrame(); err != nil || reply.Decode(f.Data) != nil || !reply.Closes {
 		t.Errorf("response %q, error %v", f.Data, err)
 	}
 	if f, err := c.nextFrame(); err == nil {
@@ -281,7 +284,7 @@ func TestShutdown_FinishesFramedRequests(t *testing.T) {
 // A client that has sent part of a frame delays Shutdown only briefly.
 func TestShutdown_PartialFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := dialFramed(t, func(http.ResponseWriter, *http.Request) {})
+		c := dialFramed(t, callFunc(echoValue))
 		synctest.Wait()
 		down, began := make(chan error, 1), time.Now()
 		go func() { down <- c.lane.Shutdown(t.Context()) }()
@@ -301,15 +304,16 @@ func TestFrames_InFlightMemoryLimit(t *testing.T) {
 		const free = 3
 		var begun atomic.Int64
 		on := make(chan struct{})
-		c := dialFramed(t, func(http.ResponseWriter, *http.Request) {
+		c := dialFramed(t, callFunc(func(*Exchange) string {
 			begun.Add(1)
 			<-on
-		})
+			return ""
+		}))
 		others := int64(maxInFlightBytes - free*requestOverhead)
 		c.lane.inFlightBytes.Add(others)
 		var input []byte
 		for id := range uint32(2 * free) {
-			input = appendRequestFrame(input, id, false, getRequest("/a"))
+			input = appendPut(input, id, false, "a")
 		}
 		if _, err := c.Write(input); err != nil {
 			t.Fatal(err)
@@ -329,11 +333,11 @@ func TestFrames_InFlightMemoryLimit(t *testing.T) {
 
 // No input causes a panic or leaks the connection.
 func FuzzFrames(f *testing.F) {
-	f.Add(appendRequestFrame(appendRequestFrame(nil, 1, false, getRequest("/a")), 1, true, getRequest("/b")))
-	f.Add(appendRequestFrame(nil, 7, false, "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv"))
+	f.Add(appendPut(appendPut(nil, 1, false, "a"), 1, true, "b"))
+	f.Add(appendPut(nil, 7, false, "v"))
 	f.Add([]byte("\x00\x00\x00\x05\x00\x00\x00\x01GET"))
 	f.Fuzz(func(t *testing.T, input []byte) {
-		c := dialFramed(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+		c := dialFramed(t, callFunc(echoValue))
 		go func() { _, _ = io.Copy(io.Discard, c) }()
 		_, _ = c.Write(input) // the Lane may have closed the connection
 	})

@@ -14,7 +14,7 @@ import (
 
 const (
 	// maxHeaderSize is the largest request header that this package parses. Larger ones go to net/http.
-	maxHeaderSize = wire.MaxHead
+	maxHeaderSize = 16 << 10
 	// maxBodySize is the largest request body that this package handles. For larger ones, the overhead of net/http is
 	// negligible.
 	maxBodySize = 64 << 10

@@ -3,6 +3,7 @@ package quick
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -14,6 +15,8 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 )
+
+func getRequest(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
 
 // The responses to pipelined gets arrive in order, and a finished response does not wait for later ones.
 func TestPipeline_ResponsesInOrder(t *testing.T) {
@@ -93,7 +96,7 @@ func TestPipeline_DeadlineIsPerResponse(t *testing.T) {
 func TestPipeline_UpgradeAfterGet(t *testing.T) {
 	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 	ended := make(chan struct{})
-	lane := &Lane{Server: server, Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
+	lane := &Lane{Server: server, Calls: callFunc(echoValue), Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
 	client, theirs := net.Pipe()
 	lane.Take(theirs)
 	defer func() {
@@ -112,9 +115,25 @@ func TestPipeline_UpgradeAfterGet(t *testing.T) {
 		}
 	}
 
-	must.Get(client.Write(appendRequestFrame(nil, 7, false, getRequest("/b"))))(t)
+	must.Get(client.Write(appendPut(nil, 7, false, "b")))(t)
 	n := must.Get(client.Read(buffer))(t)
 	if frame, size, err := wire.ReadFrame(buffer[:n]); err != nil || size != n || frame.ID != 7 {
 		t.Errorf("received %q, %v; want only the frame with ID 7", buffer[:n], err)
+	}
+}
+
+// The upgrade of release 0.13.0 is an ordinary request, after which its client uses HTTP.
+func TestUpgrade_PreviousTokenIsDeclined(t *testing.T) {
+	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+	lane := &Lane{Server: server, Calls: callFunc(echoValue), Ended: func() {}, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
+	client, theirs := net.Pipe()
+	lane.Take(theirs)
+	defer func() { must.Do(t, errors.Join(client.Close(), lane.Close())) }()
+
+	must.Get(io.WriteString(client, "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge\r\n\r\n"))(t)
+	response := must.Get(http.ReadResponse(bufio.NewReader(client), nil))(t)
+	must.Do(t, response.Body.Close())
+	if response.StatusCode != http.StatusOK {
+		t.Errorf("status %d, want 200", response.StatusCode)
 	}
 }

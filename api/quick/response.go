@@ -1,7 +1,6 @@
 package quick
 
 import (
-	"errors"
 	"net/http"
 	"strconv"
 	"sync"
@@ -12,12 +11,9 @@ import (
 // maxBufferedBody is the largest response body that is buffered so that it can be sent in one write with the header.
 const maxBufferedBody = 16 << 10
 
-// responseWriter is the http.ResponseWriter for one request, on either a plain HTTP or a multiplexed (wire.Frame)
-// connection.
+// responseWriter is the http.ResponseWriter for one request.
 type responseWriter struct {
 	conn       *conn
-	framed     *framedConn // nil on a plain HTTP connection
-	id         uint32      // wire.Frame.ID of the request
 	header     responseHeader
 	body       []byte // buffered until the header is sent
 	status     int    // 0 until WriteHeader is called
@@ -91,26 +87,12 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	if err := w.FlushError(); err != nil || w.headOnly {
 		return len(p), err
 	}
-	if w.framed != nil {
-		return len(p), w.sendChunks(p)
-	}
 	n, err := w.conn.Write(p)
 	w.err = err
 	return n, err
 }
 
-// sendChunks sends p as several wire.Frame messages, so that other responses on the connection can be interleaved with
-// a large body.
-func (w *responseWriter) sendChunks(p []byte) error {
-	for len(p) > 0 && w.err == nil {
-		chunk := p[:min(len(p), maxBufferSize/2)]
-		w.err = w.framed.sendFrame(w.id, true, func(out []byte) []byte { return append(out, chunk...) })
-		p = p[len(chunk):]
-	}
-	return w.err
-}
-
-// FlushError sends the buffered output. The fast path has no chunked encoding, so a plain HTTP response without a
+// FlushError sends the buffered output. The fast path has no chunked encoding, so a response without a
 // Content-Length is delimited by closing the connection.
 func (w *responseWriter) FlushError() error {
 	w.WriteHeader(http.StatusOK)
@@ -118,10 +100,10 @@ func (w *responseWriter) FlushError() error {
 		return w.err
 	}
 
-	if !w.header.has("Content-Length") && w.hasBody() && w.framed == nil {
+	if !w.header.has("Content-Length") && w.hasBody() {
 		w.header.set("Connection", "close")
 	}
-	w.sendHeader(true)
+	w.sendHeader()
 	return w.err
 }
 
@@ -131,12 +113,7 @@ func (w *responseWriter) finish() error {
 	w.WriteHeader(http.StatusOK)
 	short := w.length >= 0 && w.written != w.length && w.hasBody() && !w.headOnly
 	defer func() { w.closeAfter = w.closeAfter || short }()
-	switch {
-	case w.framed != nil && short && w.err == nil:
-		return errShortBody
-	case w.framed != nil && w.headerSent && w.err == nil:
-		return w.framed.sendFrame(w.id, false, func(out []byte) []byte { return out })
-	case w.headerSent:
+	if w.headerSent {
 		return w.err
 	}
 
@@ -145,23 +122,15 @@ func (w *responseWriter) finish() error {
 	if w.hasBody() && isLengthKnown && !w.header.has("Content-Length") {
 		w.header.set("Content-Length", strconv.Itoa(len(w.body)))
 	}
-	w.sendHeader(false)
+	w.sendHeader()
 	return w.err
 }
 
-// errShortBody closes a multiplexed (wire.Frame) connection whose client would otherwise wait for the rest of a body.
-var errShortBody = errors.New("response body does not match its Content-Length")
-
-// sendHeader sends the response header and the buffered body. If more is true, the rest of the body follows later.
-func (w *responseWriter) sendHeader(more bool) {
+// sendHeader sends the response header and the buffered body.
+func (w *responseWriter) sendHeader() {
 	w.headerSent = true
 	if len(w.body) > 0 && !w.header.has("Content-Type") {
 		w.header.set("Content-Type", http.DetectContentType(w.body))
-	}
-
-	if w.framed != nil {
-		w.err = w.framed.sendFrame(w.id, more, w.appendResponse)
-		return
 	}
 
 	out := w.appendResponse(w.conn.out)
@@ -175,13 +144,9 @@ func (w *responseWriter) appendResponse(dst []byte) []byte {
 		w.header.set("Connection", "close")
 	}
 	if value, _ := w.header.get("Connection"); value == "close" {
-		if w.framed != nil {
-			w.framed.closing = true // it stays open until its other requests in flight have their responses
-		} else {
-			w.closeAfter = true
-		}
+		w.closeAfter = true
 	}
-	if w.framed == nil && !w.header.has("Date") {
+	if !w.header.has("Date") {
 		w.header.set("Date", currentDate())
 	}
 
@@ -197,13 +162,7 @@ func (w *responseWriter) appendResponse(dst []byte) []byte {
 
 // omitsHeader reports whether a header field is left out of the response.
 func (w *responseWriter) omitsHeader(name string) bool {
-	switch name {
-	case "Content-Length":
-		return w.status == http.StatusNoContent
-	case "Accept-Ranges", "Cache-Control", "Content-Security-Policy", "Date", "Vary", "X-Content-Type-Options":
-		return w.framed != nil // only browsers, caches and downloaders need these, and they do not use wire.Frame
-	}
-	return false
+	return name == "Content-Length" && w.status == http.StatusNoContent
 }
 
 // SetReadDeadline does nothing, because the whole request has already been read.
@@ -211,10 +170,6 @@ func (w *responseWriter) SetReadDeadline(time.Time) error { return nil }
 
 // SetWriteDeadline sets the connection's write deadline.
 func (w *responseWriter) SetWriteDeadline(t time.Time) error {
-	if w.framed != nil {
-		w.framed.mu.Lock()
-		defer w.framed.mu.Unlock()
-	}
 	w.conn.writeDeadline = time.Time{} // makes the next response restore the default deadline
 	return w.conn.SetWriteDeadline(t)
 }

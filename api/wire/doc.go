@@ -1,6 +1,6 @@
 // Package wire (not needed by applications) defines the formats that the HTTP server and the Go client share:
-// header names, paths, write receipts, JSON bodies and frames. Both sides use the same functions, so their encodings
-// cannot diverge.
+// header names, paths, write receipts, JSON bodies, frames and the binary calls in them. Both sides use the same
+// functions, so their encodings cannot diverge.
 //
 // Henge-Acks reports how many nodes acknowledged a write, and Henge-Answers how many responded to a read:
 //

@@ -8,19 +8,16 @@ import (
 // Upgrade is the request that switches a connection to Henge's multiplexing protocol (see [Frame]), and Upgraded is the
 // response of a node that supports it. Other servers treat Upgrade as an ordinary request. A node accepts only these
 // exact bytes, so a connection through a proxy that rewrites the request stays on HTTP.
+//
+// The token names the encoding of [Call] and [Reply]. A client and a node with different tokens use plain HTTP, as they do
+// if one is of release 0.13.0, whose token "henge" stands for HTTP text in frames.
 const (
-	Upgrade  = "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge\r\n\r\n"
-	Upgraded = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: henge\r\n\r\n"
+	Upgrade  = "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
+	Upgraded = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
 )
 
-// NotPlain is the body of the 400 response to a [Frame] whose request the node cannot parse without net/http. The node
-// executes no part of that request, and the client resends it as plain HTTP. Clients compare the text, so it must not
-// change.
-const NotPlain = "the frame does not hold one plain request: send it as HTTP\n"
-
-// Frame is the unit of Henge's own multiplexing protocol, which is unrelated to HTTP/2. It carries a request, or part
-// of a response, and Data contains the bytes that HTTP/1.1 would send. Responses can arrive in any order. The header is
-// big-endian:
+// Frame is the unit of Henge's own multiplexing protocol, which is unrelated to HTTP/2. It carries a [Call], or part of a
+// [Reply]. Replies can arrive in any order. The header is big-endian:
 //
 //	0           4                            8
 //	| data size | flag (1 bit), ID (31 bits) | data
@@ -35,7 +32,7 @@ type Frame struct {
 const (
 	// MaxFrame is the maximum encoded size of a [Frame], including its 8-byte header.
 	MaxFrame = 128 << 10
-	// MaxHead is the maximum size of the request line and headers in a [Frame]. Larger requests must use plain HTTP.
+	// MaxHead is the maximum size of an encoded [Call] without its value. Larger calls must use plain HTTP.
 	MaxHead = 16 << 10
 
 	frameHeaderSize = 8
@@ -45,16 +42,28 @@ const (
 // ErrFrame is returned by [ReadFrame] for a [Frame] larger than MaxFrame.
 var ErrFrame = errors.New("frame too large")
 
-// AppendFrame appends an encoded [Frame] to dst, calling appendData to append its payload. Only the low 31 bits of id
-// are used.
-func AppendFrame(dst []byte, id uint32, flag bool, appendData func([]byte) []byte) []byte {
-	if id &^= frameFlag; flag {
-		id |= frameFlag
+// AppendHeader appends the header of f to dst. Only the low 31 bits of f.ID are used.
+func (f Frame) AppendHeader(dst []byte) []byte {
+	flagAndID := f.ID &^ frameFlag
+	if f.Flag {
+		flagAndID |= frameFlag
 	}
-	begin := len(dst)
-	dst = appendData(binary.BigEndian.AppendUint32(append(dst, 0, 0, 0, 0), id))
-	binary.BigEndian.PutUint32(dst[begin:], uint32(len(dst)-begin-frameHeaderSize))
-	return dst
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(f.Data)))
+	return binary.BigEndian.AppendUint32(dst, flagAndID)
+}
+
+// AppendCall appends a [Frame] with the given ID and flag that carries m. Like [Call.Append], it returns dst unchanged and
+// false if the call must be sent over HTTP.
+func AppendCall(dst []byte, id uint32, flag bool, m *Call) (_ []byte, ok bool) {
+	start := len(dst)
+	out, ok := m.Append(Frame{}.AppendHeader(dst))
+	if !ok || len(out)-start > MaxFrame {
+		return dst, false
+	}
+
+	// Overwrite the header, now that the size is known.
+	Frame{ID: id, Flag: flag, Data: out[start+frameHeaderSize:]}.AppendHeader(out[:start])
+	return out, true
 }
 
 // ReadFrame decodes the [Frame] at the start of b. f.Data aliases b. size includes the 8-byte header, and is 0 if b

@@ -9,7 +9,7 @@ import (
 )
 
 func encodeFrame(id uint32, flag bool, data string) []byte {
-	return wire.AppendFrame(nil, id, flag, func(b []byte) []byte { return append(b, data...) })
+	return append(wire.Frame{ID: id, Flag: flag, Data: []byte(data)}.AppendHeader(nil), data...)
 }
 
 func TestFrame_Encoding(t *testing.T) {

@@ -63,6 +63,14 @@ const (
 // Quote converts a bare ETag, as package request uses it, to an HTTP entity tag.
 func Quote(tag string) string { return `"` + tag + `"` }
 
+// QuoteCondition converts a condition of request.WriteOptions to the value of its header.
+func QuoteCondition(tag string) string {
+	if tag == "" || tag == "*" {
+		return tag
+	}
+	return Quote(tag)
+}
+
 // etagPattern matches all ETags of values, and leaves room for new forms.
 var etagPattern = regexp.MustCompile(`^[0-9a-f]{16}[0-9a-z-]*$`)
 

@@ -8,7 +8,6 @@ import (
 	"net"
 	"runtime"
 	"runtime/debug"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,21 +39,24 @@ func TestCost_Budget(t *testing.T) {
 	noAntiEntropy := func(o *henge.Options) { o.AntiEntropyInterval = -1 }
 	withClusterOptions(t, 3, noAntiEntropy, func(t *testing.T, c *testCluster) {
 		send := dialFrames(t, c.nodes[0])
-		path := "/v1/buckets/default/keys/" + keysCoordinatedBy(c.nodes[0], "key", 1)[0]
-		const header = " HTTP/1.1\r\nHost: n1\r\n"
-		put := "PUT " + path + header + "Content-Length: 1024\r\n\r\n" + strings.Repeat("v", 1024)
+		key := keysCoordinatedBy(c.nodes[0], "key", 1)[0]
+		put := wire.Call{Op: wire.OpPut, Bucket: "default", Key: key, Value: bytes.Repeat([]byte("v"), 1024)}
+		get := wire.Call{Op: wire.OpGet, Bucket: "default", Key: key}
+		strictGet := get
+		strictGet.Read.Strict = request.On
 
 		for _, tc := range []struct {
-			name, request string
-			want          requestCost
+			name string
+			call wire.Call
+			want requestCost
 		}{
 			// Each replica writes the object and a record of the leaf log.
 			{"put", put, requestCost{allocations: 145, messages: 2, keysWritten: 6}},
-			{"get under a lease", "GET " + path + header + "\r\n", requestCost{allocations: 32}},
-			{"quorum get", "GET " + path + "?strict=true" + header + "\r\n", requestCost{allocations: 55, messages: 1}},
+			{"get under a lease", get, requestCost{allocations: 32}},
+			{"quorum get", strictGet, requestCost{allocations: 55, messages: 1}},
 		} {
 			time.Sleep(time.Second) // leases are granted only some time after a start or a write
-			frame := wire.AppendFrame(nil, 1, true, func(b []byte) []byte { return append(b, tc.request...) })
+			frame := encodeCall(t, nil, 1, true, &tc.call)
 			got := measureCost(t, c, func() { send(frame) })
 			t.Logf("%s: %+v", tc.name, got)
 
@@ -104,13 +106,41 @@ func measureCost(t *testing.T, c *testCluster, do func()) requestCost {
 	return lowest
 }
 
-// dialFrames connects to a node with the multiplexing protocol. The result sends one frame and waits for a successful
-// response, without allocating.
-func dialFrames(t *testing.T, node *henge.Node) (send func(frame []byte)) {
+// encodeCall appends a frame with a call to dst.
+func encodeCall(t *testing.T, dst []byte, id uint32, alone bool, m *wire.Call) []byte {
 	t.Helper()
+	dst, ok := wire.AppendCall(dst, id, alone, m)
+	if !ok {
+		t.Fatalf("cannot encode %+v", m)
+	}
+	return dst
+}
+
+// countSuccesses returns the number of successful replies in a sequence of frames, without allocating.
+func countSuccesses(frames []byte) (count int) {
+	const statusOffset, encodedOK = 4, "\x90\x03" // the first field of a wire.Reply
+	for {
+		f, size, err := wire.ReadFrame(frames)
+		if err != nil || size == 0 {
+			return count
+		}
+		if bytes.HasPrefix(f.Data[statusOffset:], []byte(encodedOK)) {
+			count++
+		}
+		frames = frames[size:]
+	}
+}
+
+// upgradeConn returns a connection to a node that uses the multiplexing protocol.
+func upgradeConn(t *testing.T, node *henge.Node) net.Conn {
+	t.Helper()
+	calls, ok := node.Handler().(quick.CallHandler)
+	if !ok {
+		t.Fatal("the node's handler serves no calls")
+	}
 	lane := &quick.Lane{
-		Server: api.NewServer(node.Handler(), slog.New(slog.DiscardHandler)).Server,
-		Takes:  func(string) bool { return true }, HungUp: request.HungUp, Ended: func() {},
+		Server: api.NewServer(node.Handler(), slog.New(slog.DiscardHandler)).Server, Calls: calls,
+		Takes: func(string) bool { return true }, HungUp: request.HungUp, Ended: func() {},
 	}
 	conn, served := net.Pipe()
 	lane.Take(served)
@@ -120,7 +150,14 @@ func dialFrames(t *testing.T, node *henge.Node) (send func(frame []byte)) {
 	})
 	must.Get(io.WriteString(conn, wire.Upgrade))(t)
 	must.Get(io.ReadFull(conn, make([]byte, len(wire.Upgraded))))(t)
+	return conn
+}
 
+// dialFrames connects to a node with the multiplexing protocol. The result sends one frame and waits for a successful
+// response, without allocating.
+func dialFrames(t *testing.T, node *henge.Node) (send func(frame []byte)) {
+	t.Helper()
+	conn := upgradeConn(t, node)
 	response := make([]byte, 1<<16)
 	return func(frame []byte) {
 		_, err := conn.Write(frame)
@@ -128,7 +165,7 @@ func dialFrames(t *testing.T, node *henge.Node) (send func(frame []byte)) {
 			t.Fatal(err)
 		}
 		n, err := conn.Read(response)
-		if err != nil || !bytes.Contains(response[:n], []byte("HTTP/1.1 20")) {
+		if err != nil || countSuccesses(response[:n]) != 1 {
 			t.Fatalf("response %q, error %v", response[:n], err)
 		}
 	}

@@ -2,13 +2,9 @@ package integration
 
 import (
 	"fmt"
-	"io"
-	"log/slog"
 	"math"
-	"net"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,12 +14,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/testnet"
-	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 )
@@ -237,18 +230,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 		o.Seams.Network = testnet.Watched{Network: o.Seams.Network, Write: func(int) { writes.Add(1) }}
 	}
 	withClusterOptions(t, 3, configure, func(t *testing.T, c *testCluster) {
-		lane := &quick.Lane{
-			Server: api.NewServer(c.nodes[0].Handler(), slog.New(slog.DiscardHandler)).Server,
-			Takes:  func(string) bool { return true }, HungUp: request.HungUp, Ended: func() {},
-		}
-		conn, served := net.Pipe()
-		lane.Take(served)
-		defer func() {
-			must.Do(t, lane.Close())
-			time.Sleep(time.Second) // let the lane's disconnect check finish
-		}()
-		must.Get(io.WriteString(conn, wire.Upgrade))(t)
-		must.Get(io.ReadFull(conn, make([]byte, len(wire.Upgraded))))(t)
+		conn := upgradeConn(t, c.nodes[0])
 
 		var puts []byte
 		segments := map[ring.Segment]bool{}
@@ -258,9 +240,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 			return segments[segment] // keys in the same segment share a lock, so one would wait for the other
 		})[:10]
 		for i, key := range keys {
-			puts = wire.AppendFrame(puts, uint32(i), false, func(b []byte) []byte {
-				return fmt.Appendf(b, "PUT /v1/buckets/default/keys/%s HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv", key)
-			})
+			puts = encodeCall(t, puts, uint32(i), false, &wire.Call{Op: wire.OpPut, Bucket: "default", Key: key, Value: []byte("v")})
 		}
 
 		// Expect one write to each other replica, one response from each, and one fsync per node.
@@ -278,7 +258,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 
 			for received, buf := 0, make([]byte, 1<<16); received < len(keys); received += got.responsesPerWrite {
 				n := must.Get(conn.Read(buf))(t)
-				got.responsesPerWrite = strings.Count(string(buf[:n]), "HTTP/1.1 204")
+				got.responsesPerWrite = countSuccesses(buf[:n])
 			}
 		}
 

@@ -130,7 +130,7 @@ func TestForeignName_AllTransports(t *testing.T) {
 	t.Cleanup(func() { must.Do(t, n.Close()) })
 
 	const get = "GET /v1/buckets/default/keys/k HTTP/1.1\r\nHost: " + foreignHost + "\r\n"
-	frame := wire.AppendFrame(nil, 1, false, func(b []byte) []byte { return append(b, get+"\r\n"...) })
+	frame := encodeCall(t, nil, 1, false, &wire.Call{Op: wire.OpGet, Bucket: "default", Key: "k", Host: foreignHost})
 	for transport, input := range map[string]string{
 		"fast path": get + "\r\n",
 		"net/http":  get + "Connection: close\r\n\r\n",

@@ -2,7 +2,8 @@
 // through net/http, the fast path or a frame.
 //
 // The fast path fills a Request directly. Building an http.Request, with its URL and header map, and looking up a dozen
-// absent names in that map takes 13% of the CPU of a cached get that arrives as a frame.
+// absent names in that map takes 13% of the CPU of a cached get. A binary call has no path,
+// query or body here, and only the header fields that all routes share.
 package inbound
 
 import (
