@@ -74,11 +74,22 @@ type Context struct {
 
 // NewContext returns a context with the given timestamp and entries, which may be in any order.
 func NewContext(ts Stamp, dots ...Dot) Context {
-	c := Context{timestamp: ts}
-	for _, d := range dots {
-		c = c.withDot(d, 0)
-	}
+	var c Context
+	c.extend(ts, dots...)
 	return c
+}
+
+// extend makes a context under construction cover the given dots, and sets its timestamp. It modifies c.dots in place.
+func (c *Context) extend(ts Stamp, dots ...Dot) {
+	c.timestamp = ts
+	for _, d := range dots {
+		if i := c.searchActor(d.Actor); i < len(c.dots) && c.dots[i].Actor == d.Actor {
+			c.dots[i].Counter = joinCounters(c.dots[i].Counter, d.Counter)
+		} else {
+			c.dots = slices.Insert(c.dots, i, d)
+		}
+	}
+	c.dots = slices.Clip(c.dots)
 }
 
 // Dots returns the version vector's entries sorted by actor. It omits the pseudo-entries that record removals from a

@@ -28,16 +28,15 @@ func (op OpID) IsSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byt
 // NewOpID derives an OpID from the client's operation ID, the request method and the body, so that reusing an ID for a
 // different request yields a different operation. secret prevents clients from choosing the result.
 func NewOpID(secret, id, verb string, body []byte) OpID {
-	h := sha256.New()
-	var size [8]byte
+	prefix := make([]byte, 0, 256) // on the stack
 	for _, part := range []string{secret, id, verb} {
-		binary.BigEndian.PutUint64(size[:], uint64(len(part)))
-		h.Write(size[:])
-		h.Write([]byte(part))
+		prefix = append(binary.BigEndian.AppendUint64(prefix, uint64(len(part))), part...)
 	}
+	h := sha256.New()
+	h.Write(prefix)
 
 	if checksum, ok := opid.BodyChecksum(id, body); ok {
-		body = binary.BigEndian.AppendUint64(size[:0], checksum)
+		body = binary.BigEndian.AppendUint64(prefix[:0], checksum)
 	}
 	h.Write(body)
 	var sum [sha256.Size]byte
@@ -74,6 +73,24 @@ func (o *Object) RemembersSince(since Stamp) bool {
 
 // joinOps merges two lists of operations that are sorted newest first, and keeps the newest maxOps.
 func joinOps(a, b []Operation) []Operation { return joinNewest(a, b, maxOps) }
+
+// insertOp is joinOps for one operation. It modifies ops.
+func insertOp(ops []Operation, op Operation) []Operation {
+	i := 0
+	for i < len(ops) && compareOps(&ops[i], &op) > 0 {
+		i++
+	}
+	if i == maxOps || i < len(ops) && ops[i] == op {
+		return ops
+	}
+
+	if len(ops) < maxOps {
+		ops = append(ops, op)
+	}
+	copy(ops[i+1:], ops[i:])
+	ops[i] = op
+	return ops
+}
 
 func joinNewest(a, b []Operation, limit int) []Operation {
 	switch {
