@@ -87,6 +87,9 @@ func (c *Cache) UsedBytes() (bytes int) {
 // Fits reports whether an entry is small enough to be cached.
 func (c *Cache) Fits(name, value []byte) bool { return c.shards[0].fits(entrySize(name, value)) }
 
+// MaxEntryBytes returns the size of the largest entry that can be cached, including its name and header.
+func (c *Cache) MaxEntryBytes() int { return c.shards[0].maxEntryBytes() }
+
 // lockShard locks and returns the shard for name. The caller must unlock it.
 func (c *Cache) lockShard(name []byte) (s *shard, hash uint64) {
 	hash = maphash.Bytes(c.seed, name)
@@ -280,7 +283,9 @@ func (s *shard) hasRoom(size int) bool {
 func (s *shard) nextPage(page int) int { return (page + 1) % len(s.filled) }
 
 // fits reports whether an entry of the given size can be cached at all. It does not require s.mu.
-func (s *shard) fits(size int) bool { return size <= s.pageSize/4 }
+func (s *shard) fits(size int) bool { return size <= s.maxEntryBytes() }
+
+func (s *shard) maxEntryBytes() int { return s.pageSize / 4 }
 
 // insert adds an entry whose name is not in the shard. It ignores an entry that is too large.
 func (s *shard) insert(hash uint64, name, value []byte, state byte) {
