@@ -79,7 +79,6 @@ func (f *round) markSent(call *fanout.Call) {
 // chooseCopyDeadline gathers what failoverTimes.chooseDeadline needs.
 func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) causal.Stamp {
 	d := f.Dispatcher
-	limited := f.times.limitedTag
 	now := d.ClusterTime.Read()
 	return f.times.chooseDeadline(copyTiming{
 		tag:            call.Tag,
@@ -87,7 +86,6 @@ func (f *round) chooseCopyDeadline(call *fanout.Call, lifetime time.Duration) ca
 		lifetime:       lifetime,
 		clientDeadline: f.clientDeadline(now),
 		isLast:         !f.candidates.hasNext(),
-		hasMissedLimit: limited != 0 && f.Calls[limited].State == quorum.Failed,
 	})
 }
 

@@ -2,6 +2,7 @@ package forward_test
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -124,29 +125,64 @@ func TestRetried_ResponseEndsLastCopy(t *testing.T) {
 	})
 }
 
-// After a failover, every message takes longer than the failover budget to reach the last candidate. The put succeeds
-// with one more message, because its timeout allows for that.
+// Every message takes longer than the failover budget to reach the last candidate, which follows a dead one or is the
+// only one. The put succeeds with one more message, because its timeout allows for that.
 func TestRetried_SlowLastCandidateGetsWholeTimeout(t *testing.T) {
-	nodetest.RunWithLatency(t, 4, ring.PolicySiblings, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-		n := p[3]
-		w := must.Get(n.Writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(nodetest.RetriedValue), request.WriteOptions{Timeout: time.Minute}))(t)
-		p[0].Stop()
-		time.Sleep(time.Second) // until its connections have closed
+	for dead := range 2 {
+		nodetest.RunWithLatency(t, 4, ring.PolicySiblings, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+			n := p[3]
+			w := must.Get(n.Writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(nodetest.RetriedValue), request.WriteOptions{Timeout: time.Minute}))(t)
+			p[0].Stop()
+			time.Sleep(time.Second) // until its connections have closed
 
-		hold := n.Machine.Hold(message.MethodForward)
-		f := n.Router.NewWriteRound(t.Context(), w, []ring.NodeID{p[0].Self, p[1].Self}, forward.Candidate{})
-		result := make(chan error, 1)
-		go func() { result <- f.Run().Err }()
-		for range 2 {
-			time.Sleep(2 * request.DefaultTimeout)
+			hold := n.Machine.Hold(message.MethodForward)
+			candidates := append(slices.Repeat([]ring.NodeID{p[0].Self}, dead), p[1].Self)
+			f := n.Router.NewWriteRound(t.Context(), w, candidates, forward.Candidate{})
+			result := make(chan error, 1)
+			go func() { result <- f.Run().Err }()
+			for range 2 {
+				time.Sleep(2 * request.DefaultTimeout)
+				hold.Release()
+				hold = n.Machine.Hold(message.MethodForward)
+			}
 			hold.Release()
-			hold = n.Machine.Hold(message.MethodForward)
-		}
-		hold.Release()
 
-		if err := <-result; err != nil || len(f.Calls) != 3 {
-			t.Errorf("the put returned %v after %d calls, want a success after 3", err, len(f.Calls))
+			if err := <-result; err != nil || len(f.Calls) != dead+2 {
+				t.Errorf("the put returned %v after %d calls, want a success after %d", err, len(f.Calls), dead+2)
+			}
+		})
+	}
+}
+
+// A put has one candidate, because its sender has marked the other replicas down. That coordinator is cut off with the
+// put, and the others return. The put is acknowledged once the lost copy has expired, which is long before its deadline,
+// and that copy cannot undo the next write.
+func TestRetried_OnlyCandidateLosesResponse(t *testing.T) {
+	nodetest.RunWithLatency(t, 4, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		n := p[3]
+		opts := request.WriteOptions{Strict: request.On, Timeout: nodetest.LongTimeout}
+		must.Do(t, n.PutRetried(t, key, opts)) // opens the connections
+		c.IsolateAndMarkDown(n, p[1], p[2])
+
+		began := time.Now()
+		lost := n.Machine.Hold(message.MethodForward)
+		result := make(chan error, 1)
+		go func() { result <- n.PutRetried(t, key, opts) }()
+		lost.Await()
+		lost.PassLaterCalls()
+		c.Disconnect(p[0], p[1:]...)
+		c.Reconnect(n, p[1], p[2])
+
+		must.Do(t, <-result)
+		if took := time.Since(began); took < request.DefaultTimeout || took > 3*request.DefaultTimeout {
+			t.Errorf("the put took %v, want at least the lifetime of its lost copy, and at most 3s", took)
 		}
+
+		n.Overwrite(t, key, 20) // so that the key forgets the put
+		c.Reconnect(p[0], p[1:]...)
+		lost.Release()
+		time.Sleep(5 * time.Second)
+		p[0].ExpectValues(t, key, nodetest.LaterValue)
 	})
 }
 
