@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/hengedb/henge/ring"
@@ -150,6 +151,9 @@ func (c *Cover) AllowRetry(id ring.NodeID, p ring.Partition) { c.eligible[id].Ad
 
 // NeedsMoreNodes reports whether some partition needs a request to one more node.
 func (c *Cover) NeedsMoreNodes() bool { return c.needsNode.Len() > 0 }
+
+// Unassigned returns the partitions that need a request to one more node.
+func (c *Cover) Unassigned() iter.Seq[ring.Partition] { return c.needsNode.All() }
 
 // IsMet reports whether every partition has its quorum.
 func (c *Cover) IsMet() bool { return c.unmet == 0 }

@@ -260,7 +260,7 @@ func (r *Round) AwaitQuorum(ctx context.Context) error {
 
 	for {
 		err := r.RunUntilQuorum(ctx)
-		if !errors.Is(err, placement.ErrStaleLayout) {
+		if !errors.Is(err, placement.ErrStaleLayout) || r.staleCall == nil { // without one, this node has the newer state
 			return err
 		}
 		if r.FetchNewerState(ctx, r.staleCall.Node) {
@@ -330,6 +330,9 @@ func (r *Round) RunUntilQuorum(ctx context.Context) error {
 
 		switch step := r.Plan.Next(r.processedUntil); step.Action {
 		case quorum.Wait:
+			if step.Stalled && r.awaitsFormerLayout() {
+				return placement.ErrStaleLayout
+			}
 			if step.Stalled && r.handler.ShouldStopWaiting() {
 				r.MarkUnfinished(request.ErrTimeout)
 				return request.ErrQuorum

@@ -87,6 +87,13 @@ func (r *Round) ShouldRestart() bool {
 	return hasRecoveredNode && r.awaitsOnlyDownNodes()
 }
 
+// awaitsFormerLayout reports whether the round waits only for nodes that are down, while its partition's replicas have
+// changed. Those nodes would reject the request as stale (protocol rule R3), so the round need not wait to be told.
+func (r *Round) awaitsFormerLayout() bool {
+	p := &r.Route.Placement
+	return r.Dispatcher.Peers.LayoutChangedSince(p.State, p.Partition) && r.Route.CanRetryStale() && r.awaitsOnlyDownNodes()
+}
+
 func (r *Round) hasCalled(id ring.NodeID) bool {
 	return slices.ContainsFunc(r.Calls, func(call *Call) bool { return call.Node == id })
 }

@@ -57,8 +57,8 @@
 //     The sender may reach nodes that the coordinator cannot. A coordinator therefore fails a forwarded request as soon
 //     as it would have to wait for nodes that have long been down. A forwarded write also stops waiting for a
 //     linearizable key if the coordinator reaches no majority. Any request that waits only for nodes that are down
-//     starts over if another node has recovered. The sender retries not_ready until the timeout, because a replica can
-//     hand over or receive a partition before the sender learns of it.
+//     starts over if another node has recovered, or if its partition's replicas have changed. The sender retries
+//     not_ready until the timeout, because a replica can hand over or receive a partition before the sender learns of it.
 //
 //  3. Missed versions. A new coordinator may lack writes that its predecessor has acknowledged. Each ack therefore
 //     reports whether the replica has a version that the coordinator had not seen, and a put or delete without a causal
@@ -106,9 +106,9 @@
 //     too, so that the response need not wait longer for it to expire.
 //
 //     Any other coordinator keeps its share of the whole timeout, because a failover would add to an overload. If it
-//     reports that a conditional write has expired, it receives the write once more, with that share. After a failover,
-//     the last candidate too gets only the budget at first, because no other success could be acknowledged until its
-//     copy had expired.
+//     reports that a conditional write has expired, it receives the write once more, with that share. The last
+//     candidate, which may be the only one, also gets only the budget at first, because no other success could be
+//     acknowledged until its copy had expired. Only its own report of that expiry earns it the rest of the timeout.
 //
 //  10. Lossy links. A node whose links lose packets passes enough probes to stay up, and would delay every retry alike.
 //     After an unanswered attempt, a write therefore tries its coordinator last if the round trip to that node varies

@@ -97,5 +97,5 @@
 // scan_test.go, key_order_test.go, key_order_cluster_test.go and range_test.go test scans, and linearizable_test.go and
 // votes_test.go those of linearizable buckets. query_test.go, query_filter_test.go, query_faults_test.go and
 // array_range_test.go test queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and
-// index_model_test.go.
+// index_model_test.go. silent_replica_test.go tests that a page does not wait for a node that it no longer needs.
 package scan
