@@ -76,6 +76,23 @@ func (p *nodePlan) best(isCandidate func(*node) bool, now time.Duration) (best *
 	return best
 }
 
+// leastRecentlyTried returns the candidate whose last attempt is the oldest, or nil. It ignores the ranks, so that a
+// node that keeps rejecting a call does not hide one that has recovered from a failure.
+func (p *nodePlan) leastRecentlyTried(isCandidate func(*node) bool) *node {
+	candidates := slices.DeleteFunc(slices.Clone(p.topo.nodes), func(n *node) bool { return !isCandidate(n) })
+	if len(candidates) == 0 {
+		return nil
+	}
+
+	for _, tried := range slices.Backward(p.tried) {
+		if len(candidates) == 1 {
+			break
+		}
+		candidates = slices.DeleteFunc(candidates, func(n *node) bool { return n.nodeHealth == tried })
+	}
+	return candidates[0]
+}
+
 func (p *nodePlan) isUntried(n *node) bool {
 	return !slices.Contains(p.tried[p.passStart:], n.nodeHealth)
 }

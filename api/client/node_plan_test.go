@@ -57,3 +57,33 @@ func TestNodePlan_Order(t *testing.T) {
 		}
 	}
 }
+
+// A call revisits nodes in the order of their last attempts, beginning with those that it has never tried.
+func TestNodePlan_LeastRecentlyTried(t *testing.T) {
+	for name, tc := range map[string]struct {
+		tried, busy []ring.NodeID
+		want        ring.NodeID // 0 for none
+	}{
+		"one pass":           {tried: []ring.NodeID{2, 3, 1}, want: 2},
+		"tried again":        {tried: []ring.NodeID{2, 3, 1, 2}, want: 3},
+		"never tried":        {tried: []ring.NodeID{1, 2, 1}, want: 3},
+		"the oldest is busy": {tried: []ring.NodeID{2, 3, 1}, busy: []ring.NodeID{2}, want: 3},
+		"all are busy":       {tried: []ring.NodeID{1, 2, 3}, busy: []ring.NodeID{1, 2, 3}},
+	} {
+		plan := nodePlan{topo: &topology{}}
+		for id := ring.NodeID(1); id <= 3; id++ {
+			plan.topo.nodes = append(plan.topo.nodes, &node{id: id, nodeHealth: &nodeHealth{}})
+		}
+		for _, id := range tc.tried {
+			plan.markTried(plan.topo.nodes[id-1])
+		}
+
+		var got ring.NodeID
+		if n := plan.leastRecentlyTried(func(n *node) bool { return !slices.Contains(tc.busy, n.id) }); n != nil {
+			got = n.id
+		}
+		if got != tc.want {
+			t.Errorf("%s: got node %d, want %d", name, got, tc.want)
+		}
+	}
+}

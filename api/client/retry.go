@@ -15,7 +15,8 @@ import (
 
 // Retry limits of a call.
 const (
-	// maxAttempts limits attempts of all kinds. It is high enough to get past several dead nodes.
+	// maxAttempts limits attempts of all kinds, except that it limits only those in flight once a call revisits nodes. It
+	// is high enough to get past several dead nodes.
 	maxAttempts = 16
 	// normalInFlight is the usual limit on concurrent attempts: the original and one hedge. If both are unresponsive,
 	// the call hedges to further nodes with exponentially growing delays.
@@ -236,12 +237,17 @@ func (cl *call) pickNode(ctx context.Context) *node {
 		}
 
 		if n != nil {
-			n.claimProbe(cl.c.now())
-			cl.markTried(n)
-			cl.attempts = append(cl.attempts, cl.newAttempt(n))
+			cl.addAttempt(n)
 			return n
 		}
 	}
+}
+
+// addAttempt records an attempt that is about to be sent to n.
+func (cl *call) addAttempt(n *node) {
+	n.claimProbe(cl.c.now())
+	cl.markTried(n)
+	cl.attempts = append(cl.attempts, cl.newAttempt(n))
 }
 
 // pingAny pings nodes concurrently, and returns the first that responds, or nil. Those that fail count as tried.
