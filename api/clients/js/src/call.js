@@ -2,7 +2,7 @@
 
 import { HengeError } from './errors.js'
 import { BLOCKED_LOOP, Exchange, LOOKUP_TIMEOUT, parseRecord } from './exchange.js'
-import { CHECK_INTERVAL, checkFailedNode, checkNode, checkUnhealthyNodes } from './health.js'
+import { CHECK_INTERVAL, checkFailedNode, checkNode, checkUnhealthyNodes, mayLookupsBeSlow } from './health.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
@@ -410,22 +410,45 @@ export class Call {
 
   /** @param {number} allowance How much longer than usual the response may take to begin. */
   #startExchange(allowance) {
-    const dueAt = performance.now() + allowance + (this.#mayAwaitLookup() ? LOOKUP_TIMEOUT : 0)
+    const dueAt = performance.now() + allowance
+    const lookupTime = this.#mayAwaitLookup() ? LOOKUP_TIMEOUT : 0
     this.#exchange = new Exchange(this.#client, this.#node, this.#grace ? [] : this.#signals, since => {
       const isEnding = this.#grace && this.#signals.some(signal => signal.aborted)
       if (isEnding) this.#end = Math.min(this.#end, performance.now() + this.#grace)
 
       // A busy node gets time to reach its own timeout. It gets no more, because the URL may be that of a load balancer.
       const timeout = this.#isNodeBusy() ? 2 * this.#responseTimeout : this.#responseTimeout
-      const limit = Math.max(Math.max(since, dueAt) + timeout, this.#attemptExpiry)
+      const timeoutAt = Math.max(since, dueAt + lookupTime) + timeout
+      const limit = Math.max(Math.min(timeoutAt, this.#failoverLimit(Math.max(since, dueAt))), this.#attemptExpiry)
       return Math.min(limit, this.#isStream ? this.#silenceLimit(since) : this.#end)
     })
     return this.#exchange
   }
 
   /**
+   * Returns a time in the past if a retry's node is silent, and another has passed a health check meanwhile. The timeouts
+   * of retries double, so a call would otherwise be late by as long as the other nodes were down.
+   * @param {number} since
+   */
+  #failoverLimit(since) {
+    if (this.#failures === 0 || this.#isNodeBusy() || performance.now() < since + CHECK_INTERVAL) return Infinity
+
+    // Checks would compete with a slow lookup, which cannot explain a failure other than a timeout; see checkFailedNode.
+    const mayNeedLookup = this.#timeouts >= this.#failures && mayLookupsBeSlow(this.#client, this.#node)
+    if (mayNeedLookup && performance.now() < since + LOOKUP_TIMEOUT) return Infinity
+
+    if (this.#node.silentAt <= Math.max(since, this.#node.passedAt)) {
+      checkNode(this.#client, this.#node)
+      return Infinity
+    }
+
+    for (const node of this.#client.nodes) checkNode(this.#client, node)
+    return this.#client.nodes.some(node => node.passedAt > since) ? -Infinity : Infinity
+  }
+
+  /**
    * Returns a time in the past if a stream's node is silent, which a health check tells from a slow query. Pauses are
-   * normal in an open feed. A retry waits too, in case the checks fail for a reason of their own.
+   * normal in an open feed. A retry needs more evidence, in case the checks fail for their own reasons.
    * @param {number} since
    */
   #silenceLimit(since) {

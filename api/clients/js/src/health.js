@@ -24,9 +24,17 @@ export function checkUnhealthyNodes(client) {
  * @param {Node} node
  */
 export function checkFailedNode(client, node) {
-  const mayAwaitLookup = node.hasHostName && !client.nodes.some(other => other.connections.mayBeOpen)
-  if (mayAwaitLookup && client.nodes.length > 1) node.isHealthy = false
+  if (mayLookupsBeSlow(client, node) && client.nodes.length > 1) node.isHealthy = false
   else checkNode(client, node)
+}
+
+/**
+ * Reports whether a node has a host name, and no recent response shows that lookups work.
+ * @param {Client} client
+ * @param {Node} node
+ */
+export function mayLookupsBeSlow(client, node) {
+  return node.hasHostName && !client.nodes.some(other => other.connections.mayBeOpen)
 }
 
 /**
@@ -46,6 +54,7 @@ export async function checkNode(client, node) {
     /** @type {{up: boolean}[]} */
     const members = parseRecord(node, decodeText(await exchange.readBody(response))).nodes ?? []
     node.isHealthy = 2 * members.filter(member => member.up).length >= members.length
+    if (node.isHealthy) node.passedAt = performance.now()
   } catch {
     if (closed.aborted) return
 

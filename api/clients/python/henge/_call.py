@@ -346,6 +346,7 @@ class Call:
     def _connect_limit(self, since: float) -> float:
         timeout = min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - since)
         limit = -math.inf if self.is_closed else since + max(timeout, POLL_INTERVAL)
+        limit = min(limit, self._failover_limit(since))
         return min(limit, self._silence_limit(since)) if self._is_stream else limit
 
     def _wait_limit(self, due_at: float, since: float) -> float:
@@ -357,13 +358,29 @@ class Call:
 
         # A busy node gets time to reach its own timeout. It gets no more, because the URL may be a load balancer's.
         timeout = 2 * self._response_timeout if self._is_node_busy() else self._response_timeout
-        limit = max(max(since, due_at) + timeout, self._attempt_expiry)
+        silent_since = max(since, due_at)
+        limit = max(min(silent_since + timeout, self._failover_limit(silent_since)), self._attempt_expiry)
         return min(limit, self._silence_limit(since) if self._is_stream else self._end)
+
+    def _failover_limit(self, since: float) -> float:
+        """Return a time in the past if a retry's node is silent, and another has passed a health check meanwhile.
+
+        The timeouts of retries double, so a call would otherwise be late by as long as the other nodes were down.
+        """
+        if not self._failures or self._is_node_busy() or monotonic() < since + CHECK_INTERVAL:
+            return math.inf
+        if self._node.silent_at <= max(since, self._node.passed_at):
+            start_check(self._client, self._node)
+            return math.inf
+
+        for node in self._client._nodes:
+            start_check(self._client, node)
+        return -math.inf if any(node.passed_at > since for node in self._client._nodes) else math.inf
 
     def _silence_limit(self, since: float) -> float:
         """Return a time in the past if a stream's node is silent, which a health check tells from a slow query.
 
-        Pauses are normal in an open feed. A retry waits too, in case the checks fail for a reason of their own.
+        Pauses are normal in an open feed. A retry needs more evidence, in case the checks fail for their own reasons.
         """
         if self._failures or self._is_open_feed or monotonic() < since + CHECK_INTERVAL:
             return math.inf

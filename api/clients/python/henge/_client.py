@@ -54,6 +54,7 @@ class Node:
     avoid_until: float = 0  # 0 unless the last attempt failed
     is_healthy: bool = True  # by its last health check
     silent_at: float = -math.inf  # when a health check last timed out
+    passed_at: float = -math.inf  # when a health check last found it in touch with half of the members
     check_due: float = 0
     min_latency: float = math.inf
     upload_rate: float = MIN_UPLOAD_RATE

@@ -48,6 +48,8 @@ async def check(client: Client, node: Node, closed: Signal) -> None:
         await exchange.send("GET", "/v1/cluster/layout", {}, b"", limit)
         members = parse_record(node, await exchange.read_body()).get("nodes", [])
         node.is_healthy = 2 * sum(member["up"] for member in members) >= len(members)
+        if node.is_healthy:
+            node.passed_at = monotonic()
     except HengeError:
         if closed.is_set():
             return
