@@ -21,6 +21,9 @@ type Dump struct {
 	Twin            bool
 	// ValueBytes is the total size of the siblings' values.
 	ValueBytes int
+	// IsLinearizable is set if the key's bucket is. Pins is the number of retried writes that the replica records.
+	IsLinearizable bool
+	Pins           int
 	// Err is set if the replica could not be queried. Such a dump is not compared.
 	Err string
 }
@@ -139,14 +142,16 @@ const (
 
 // Pruned checks that garbage collection has pruned the version vectors of a quiescent cluster to the actors of their
 // siblings. A key with a write that was applied twice after a coordinator failover is exempt and only counted, because
-// its version vector must keep both dots. So is a value that is too large to be rewritten for its few obsolete actors.
+// its version vector must keep both dots. So is a value that is too large to be rewritten for its few obsolete actors,
+// unless it is linearizable or has pins, because pruning then drops more than actors.
 func Pruned(dumps []Dump) Result {
 	r := newResult("narrow")
 	for _, d := range dumps {
 		r.Stats["copies"]++
+		mayDefer := !d.IsLinearizable && d.Pins == 0
 		switch obsolete := d.Entries - d.Actors; {
 		case obsolete <= 0:
-		case obsolete <= maxDeferredActors && obsolete*valueBytesPerActor < d.ValueBytes:
+		case mayDefer && obsolete <= maxDeferredActors && obsolete*valueBytesPerActor < d.ValueBytes:
 			r.Stats["large values"]++
 		case d.Twin:
 			r.Stats["twins"]++

@@ -64,6 +64,8 @@ func TestNarrow(t *testing.T) {
 		"one more, with a small value":   {[]Dump{{Entries: 2, Actors: 1, ValueBytes: 48}}, Invalid},
 		"15 more, with a large value":    {[]Dump{{Entries: 16, Actors: 1, ValueBytes: 10000}}, Valid},
 		"16 more, with a large value":    {[]Dump{{Entries: 17, Actors: 1, ValueBytes: 10000}}, Invalid},
+		"large value, linearizable":      {[]Dump{{Entries: 2, Actors: 1, ValueBytes: 10000, IsLinearizable: true}}, Invalid},
+		"large value with pins":          {[]Dump{{Entries: 2, Actors: 1, ValueBytes: 10000, Pins: 1}}, Invalid},
 		"absent key":                     {[]Dump{{}}, Valid},
 		"no dumps":                       {nil, Unknown},
 	} {

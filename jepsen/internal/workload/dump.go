@@ -13,10 +13,14 @@ import (
 // in round-robin order.
 func (w *World) Dump(ctx context.Context, o Options, nodes []Node) []checker.Dump {
 	o.EnsureDefaults()
-	return DumpKeys(ctx, o.Bucket, o.AllKeys(), nodes)
+	dumps := DumpKeys(ctx, o.Bucket, o.AllKeys(), nodes)
+	for i := range dumps {
+		dumps[i].IsLinearizable = o.Linearizable
+	}
+	return dumps
 }
 
-// DumpKeys is like World.Dump, for the given keys.
+// DumpKeys is like World.Dump, for the given keys. It does not know whether their bucket is linearizable.
 func DumpKeys(ctx context.Context, bucket string, keys []string, nodes []Node) (list []checker.Dump) {
 	for i, key := range keys {
 		n := nodes[i%len(nodes)]
@@ -34,7 +38,7 @@ func primaryDumps(bucket, key string, e request.Explanation) (list []checker.Dum
 		if r.Role != request.Primary {
 			continue
 		}
-		d := checker.Dump{Bucket: bucket, Key: key, Node: r.Name, State: formatReplicaState(r), Entries: len(r.Context)}
+		d := checker.Dump{Bucket: bucket, Key: key, Node: r.Name, State: formatReplicaState(r), Entries: len(r.Context), Pins: r.Pins}
 		d.Actors, d.Twin = countActors(r)
 		for _, s := range r.Siblings {
 			d.ValueBytes += s.Size
