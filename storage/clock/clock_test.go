@@ -101,9 +101,9 @@ func TestTimers_StoppedOnCancel(t *testing.T) {
 func TestWithin_ErrNeedsNoTimer(t *testing.T) {
 	h := &manualClock{now: time.Unix(1, 0)}
 	life, end := context.WithCancel(t.Context())
-	ctx, cancel := WithTimeoutOrDone(t.Context(), life, h, time.Hour)
+	ctx, cancel := withCancel(NewTimeout(t.Context(), life, h, time.Hour))
 	defer cancel()
-	other, cancelOther := WithTimeoutOrDone(t.Context(), life, h, time.Hour)
+	other, cancelOther := withCancel(NewTimeout(t.Context(), life, h, time.Hour))
 	defer cancelOther()
 	if err := ctx.Err(); err != nil {
 		t.Errorf("done immediately: %v", err)
@@ -137,7 +137,7 @@ func TestWithin_FirstCauseIsFinal(t *testing.T) {
 			h := &manualClock{now: time.Unix(1, 0)}
 			parent, endParent := context.WithCancelCause(t.Context())
 			life, endLife := context.WithCancel(t.Context())
-			ctx, cancel := WithTimeoutOrDone(parent, life, h, time.Hour)
+			ctx, cancel := withCancel(NewTimeout(parent, life, h, time.Hour))
 			defer cancel()
 			test.end(h, func() { endParent(errCause) }, endLife, cancel)
 			first := ctx.Err()
@@ -185,10 +185,10 @@ func TestEndOf_NeedsNoTimer(t *testing.T) {
 	h := &manualClock{now: time.Unix(100, 0)}
 	caller, gone := context.WithCancel(t.Context())
 	life, end := context.WithCancel(t.Context())
-	outer, cancelOuter := WithTimeoutOrDone(caller, life, h, time.Minute)
+	outer, cancelOuter := withCancel(NewTimeout(caller, life, h, time.Minute))
 	defer cancelOuter()
 	signal, interrupt := context.WithCancel(t.Context())
-	middle, cancelMiddle := WithInterrupt(outer, signal, h, time.Hour)
+	middle, cancelMiddle := withCancel(NewInterruptible(outer, signal, h, time.Hour))
 	defer cancelMiddle()
 	inner, cancelInner := WithTimeout(middle, h, time.Hour)
 	defer cancelInner()
@@ -216,9 +216,9 @@ func TestEndOf_AgreesWithErr(t *testing.T) {
 			sources := map[string]context.Context{"caller": t.Context(), "lifetime": t.Context(), "interrupt": t.Context()}
 			sources[event] = unpropagatedCtx{ending}
 
-			outer, cancelOuter := WithTimeoutOrDone(sources["caller"], sources["lifetime"], System{}, time.Hour)
+			outer, cancelOuter := withCancel(NewTimeout(sources["caller"], sources["lifetime"], System{}, time.Hour))
 			defer cancelOuter()
-			middle, cancelMiddle := WithInterrupt(outer, sources["interrupt"], System{}, time.Hour)
+			middle, cancelMiddle := withCancel(NewInterruptible(outer, sources["interrupt"], System{}, time.Hour))
 			defer cancelMiddle()
 			inner, cancelInner := WithTimeout(middle, System{}, time.Hour)
 			defer cancelInner()
@@ -269,3 +269,5 @@ func TestUntilTick_AlignsTasks(t *testing.T) {
 		}
 	})
 }
+
+func withCancel(t *Timeout) (context.Context, context.CancelFunc) { return t, t.Cancel }

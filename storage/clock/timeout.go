@@ -10,26 +10,27 @@ import (
 // WithTimeout is like context.WithTimeout, but measures d on c. On expiry, the cause is context.DeadlineExceeded. The
 // caller must call the returned cancel function.
 func WithTimeout(parent context.Context, c Clock, d time.Duration) (context.Context, context.CancelFunc) {
-	return WithTimeoutOrDone(parent, nil, c, d)
+	t := NewTimeout(parent, nil, c, d)
+	return t, t.Cancel
 }
 
-// WithTimeoutOrDone is like WithTimeout, but the returned context is also canceled when lifetime is done. lifetime may
-// be nil.
-func WithTimeoutOrDone(parent, lifetime context.Context, c Clock, d time.Duration) (context.Context, context.CancelFunc) {
-	l := &timeoutCtx{Context: parent, lifetime: lifetime, clock: c, expiresAt: c.Now().Add(d)}
-	return l, l.cancel
+// NewTimeout is like WithTimeout, but the returned context is also canceled when lifetime is done. lifetime may be nil.
+// The caller must call Cancel.
+func NewTimeout(parent, lifetime context.Context, c Clock, d time.Duration) *Timeout {
+	return &Timeout{Context: parent, lifetime: lifetime, clock: c, expiresAt: c.Now().Add(d)}
 }
 
-// WithInterrupt is like WithTimeoutOrDone, except that EndOf reports signal in a field of its own. It therefore starts no
+// NewInterruptible is like NewTimeout, except that EndOf reports signal in a field of its own. It therefore starts no
 // timer even if parent has a lifetime already.
-func WithInterrupt(parent, signal context.Context, c Clock, d time.Duration) (context.Context, context.CancelFunc) {
-	l := &timeoutCtx{Context: parent, lifetime: signal, isInterrupt: true, clock: c, expiresAt: c.Now().Add(d)}
-	return l, l.cancel
+func NewInterruptible(parent, signal context.Context, c Clock, d time.Duration) *Timeout {
+	t := NewTimeout(parent, signal, c, d)
+	t.isInterrupt = true
+	return t
 }
 
-// timeoutCtx is a timeout context that creates its timer and channel lazily, on the first call to Done. Most requests
+// Timeout is a context that creates its timer and channel lazily, on the first call to Done. Most requests
 // complete without that call.
-type timeoutCtx struct {
+type Timeout struct {
 	context.Context // the parent
 	lifetime        context.Context
 	clock           Clock
@@ -39,14 +40,14 @@ type timeoutCtx struct {
 	inner        context.Context // the real cancelable context, created lazily by Done or on cancellation
 	cancelInner  context.CancelCauseFunc
 	timer        Timer
-	stopLifetime func() bool // stops watching the second context of WithTimeoutOrDone
-	isInterrupt  bool        // see WithInterrupt; immutable
-	canceled     bool        // cancel was called
+	stopLifetime func() bool // stops watching the second context of NewTimeout
+	isInterrupt  bool        // see NewInterruptible; immutable
+	canceled     bool        // Cancel was called
 	deadline     time.Time   // cached by Deadline
 }
 
 // Done starts the timer on its first call.
-func (t *timeoutCtx) Done() <-chan struct{} {
+func (t *Timeout) Done() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.inner == nil {
@@ -66,7 +67,7 @@ func (t *timeoutCtx) Done() <-chan struct{} {
 
 // cancelIfDoneLocked checks whether the context has been canceled or has expired, for use before Done has started the
 // timer. If so, it creates t.inner already canceled, which makes the result permanent.
-func (t *timeoutCtx) cancelIfDoneLocked() {
+func (t *Timeout) cancelIfDoneLocked() {
 	cause := context.Canceled
 	switch {
 	case t.canceled, t.Context.Err() != nil, t.lifetime != nil && t.lifetime.Err() != nil:
@@ -80,7 +81,7 @@ func (t *timeoutCtx) cancelIfDoneLocked() {
 }
 
 // Err implements context.Context without starting the timer.
-func (t *timeoutCtx) Err() error {
+func (t *Timeout) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -105,7 +106,7 @@ func (t *timeoutCtx) Err() error {
 }
 
 // Deadline converts the deadline to the system clock, because that is what other packages compare it with.
-func (t *timeoutCtx) Deadline() (time.Time, bool) {
+func (t *Timeout) Deadline() (time.Time, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.deadline.IsZero() {
@@ -119,7 +120,7 @@ func (t *timeoutCtx) Deadline() (time.Time, bool) {
 
 // Value delegates to the lazily created cancelable context once that exists, because context.Cause and child contexts
 // find the cancellation state through Value.
-func (t *timeoutCtx) Value(key any) any {
+func (t *Timeout) Value(key any) any {
 	t.mu.Lock()
 	ctx := t.inner
 	t.mu.Unlock()
@@ -134,10 +135,10 @@ func (t *timeoutCtx) Value(key any) any {
 // function. Once one of its channels is closed, the context's Err method returns an error.
 type End struct {
 	Gone <-chan struct{} // closed when the caller's context is done
-	Life <-chan struct{} // closed when the lifetime context passed to WithTimeoutOrDone is done; nil if there is none
+	Life <-chan struct{} // closed when the lifetime context passed to NewTimeout is done; nil if there is none
 	By   time.Time       // the earliest deadline; zero if there is none
 
-	Interrupted <-chan struct{} // closed when the signal passed to WithInterrupt is done; nil if there is none
+	Interrupted <-chan struct{} // closed when the signal passed to NewInterruptible is done; nil if there is none
 }
 
 // WithValue is like context.WithValue, but EndOf can still find the timeouts in parent.
@@ -159,7 +160,7 @@ func (v *valueCtx) Value(key any) any {
 	return v.Context.Value(key)
 }
 
-// EndOf returns the events that end ctx. It unwraps contexts from WithTimeout, WithTimeoutOrDone and WithValue without
+// EndOf returns the events that end ctx. It unwraps contexts from WithTimeout, NewTimeout and WithValue without
 // starting their timers.
 func EndOf(ctx context.Context) (end End) {
 	for {
@@ -167,7 +168,7 @@ func EndOf(ctx context.Context) (end End) {
 			ctx = v.Context
 			continue
 		}
-		l, ok := ctx.(*timeoutCtx)
+		l, ok := ctx.(*Timeout)
 		done := &end.Life
 		if ok && l.isInterrupt {
 			done = &end.Interrupted
@@ -186,7 +187,12 @@ func EndOf(ctx context.Context) (end End) {
 	}
 }
 
-func (t *timeoutCtx) cancel() {
+// Cancel ends the context and releases its timer. It does nothing on a nil Timeout.
+func (t *Timeout) Cancel() {
+	if t == nil {
+		return
+	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.canceled {

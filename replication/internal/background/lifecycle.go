@@ -62,7 +62,9 @@ func (l *Lifecycle) Go(f func()) {
 
 // WithTimeout returns a request context that is canceled after d or when the node closes.
 func (l *Lifecycle) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	return clock.WithTimeoutOrDone(ctx, l.ctx, l.clock, d)
+	// The compiler inlines this, so that the cancel function of most callers is not allocated.
+	t := clock.NewTimeout(ctx, l.ctx, l.clock, d)
+	return t, t.Cancel
 }
 
 // ContextErr returns the error for a request whose context is done: request.ErrTimeout if its deadline has passed,

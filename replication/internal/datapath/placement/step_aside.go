@@ -20,10 +20,17 @@ var ErrSteppedAside = fmt.Errorf("%w: %w or full, so another replica must coordi
 // UntilStepAside returns the context for a local attempt. Unless no other replica is up, it ends if this node steps aside,
 // or has done so since the route was computed.
 func (loc *Locator) UntilStepAside(ctx context.Context, t *Route) (context.Context, context.CancelFunc) {
+	// The compiler inlines this, so that the cancel function is not allocated.
+	ctx, timeout := loc.newAttemptContext(ctx, t)
+	return ctx, timeout.Cancel
+}
+
+func (loc *Locator) newAttemptContext(ctx context.Context, t *Route) (context.Context, *clock.Timeout) {
 	if len(t.Placement.Up) < 2 {
-		return ctx, func() {}
+		return ctx, nil
 	}
-	return clock.WithInterrupt(t.WithReadInterrupt(ctx), t.Placement.Disks.SteppedAside, loc.Clock, t.Params.Timeout)
+	timeout := clock.NewInterruptible(t.WithReadInterrupt(ctx), t.Placement.Disks.SteppedAside, loc.Clock, t.Params.Timeout)
+	return timeout, timeout
 }
 
 // WithReadInterrupt returns a context under which an embedded call stops waiting for a read of the disk when this node steps
