@@ -404,7 +404,11 @@ func (e scanEnv) CheckServing() error { return e.gate.checkServing() }
 
 // AdmitPage implements scan.Frontend.
 func (e scanEnv) AdmitPage(ctx context.Context, bucket string, timeout time.Duration) (*admission.Slot, error) {
-	return e.gate.acquireSlot(ctx, e.gate.longRunning, admission.Request{Bucket: bucket, Timeout: timeout})
+	slot := new(admission.Slot)
+	if err := e.gate.acquireSlot(ctx, e.gate.longRunning, admission.Request{Bucket: bucket, Timeout: timeout}, slot); err != nil {
+		return nil, err
+	}
+	return slot, nil
 }
 
 // IsThrottling implements scan.Frontend.

@@ -151,24 +151,39 @@ func (a *Admission) Enter(ctx context.Context, bucket string, timeout time.Durat
 
 // Admit is like Enter, for any Request.
 func (a *Admission) Admit(ctx context.Context, r Request) (*Slot, error) {
-	slot := a.newSlot(r)
+	slot := new(Slot)
+	if err := a.AdmitInto(ctx, r, slot); err != nil {
+		return nil, err
+	}
+	return slot, nil
+}
+
+// AdmitInto is like Admit, for a Slot that is part of a larger allocation.
+func (a *Admission) AdmitInto(ctx context.Context, r Request, slot *Slot) error {
+	slot.init(a, r)
 	if a.waiting.Load() == 0 && a.tryAcquire(slot.extra) {
-		return slot, nil
+		return nil
 	}
 
 	w := &waiter{Request: r, since: a.clock.Now(), result: make(chan error, 1)}
 	if err := a.waitForSlot(ctx, w); err != nil {
-		return nil, err
+		return err
 	}
 	slot.Waited = a.clock.Now().Sub(w.since)
 	if !w.queue.isUntimed {
 		slot.Charged = slot.Waited
 	}
-	return slot, nil
+	return nil
 }
 
 func (a *Admission) newSlot(r Request) *Slot {
-	return &Slot{a: a, untimedKey: r.untimedKey(), extra: r.extraSlots()}
+	slot := new(Slot)
+	slot.init(a, r)
+	return slot
+}
+
+func (s *Slot) init(a *Admission, r Request) {
+	*s = Slot{a: a, untimedKey: r.untimedKey(), extra: r.extraSlots()}
 }
 
 // tryAcquire takes an admission slot without waiting, and reports whether it succeeded. Two limits apply: the adaptive

@@ -40,7 +40,7 @@ func AttrErr(err error) slog.Attr { return slog.String("error", err.Error()) }
 
 // Slot is the admission slot of a request in flight.
 type Slot struct {
-	Permit         *admission.Slot
+	Permit         admission.Slot
 	Lifecycle      *background.Lifecycle
 	DefaultTimeout bool // the client did not set a timeout
 	IsBulk         bool // the request is throttled by the latency of other requests, so its own must not count
