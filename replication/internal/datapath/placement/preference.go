@@ -34,10 +34,26 @@ type Locator struct{ *datapath.Node }
 
 // ListFor returns the preference list of a ring position, split into live and down nodes.
 func (loc *Locator) ListFor(state *ring.State, position ring.Position) List {
+	return loc.buildList(nil, state, position)
+}
+
+// PlaceRead sets the preference list of a read's next attempt.
+func (loc *Locator) PlaceRead(t *Route, state *ring.State) {
+	t.Placement = loc.buildList(t.takeUpBuffer(), state, t.Key.Position())
+}
+
+// PlaceWrite sets the preference list of a write's next attempt.
+func (loc *Locator) PlaceWrite(t *Route, state *ring.State) {
+	loc.PlaceRead(t, state)
+	loc.addSecondSet(&t.Placement)
+}
+
+// buildList is ListFor with an empty buffer for List.Up, which may be nil.
+func (loc *Locator) buildList(up []ring.NodeID, state *ring.State, position ring.Position) List {
 	p := List{State: state, Disks: loc.Peers.Disks.View(), Partition: position.Partition(state.Partitions)}
 	p.Replicas = state.Primaries(p.Partition)
 
-	p.Up = make([]ring.NodeID, 0, len(p.Replicas))
+	p.Up = slices.Grow(up, len(p.Replicas))
 	at := max(slices.Index(p.Replicas, loc.Self), 0)
 	for i := range p.Replicas {
 		loc.addByHealth(&p, p.Replicas[(at+i)%len(p.Replicas)])
@@ -63,13 +79,17 @@ func (loc *Locator) ListFor(state *ring.State, position ring.Position) List {
 // WriteListFor is ListFor for a write, which during a rebalance goes to both the old and the new replica set.
 func (loc *Locator) WriteListFor(state *ring.State, position ring.Position) List {
 	p := loc.ListFor(state, position)
-	p.Second = state.Entry(p.Partition).Second()
+	loc.addSecondSet(&p)
+	return p
+}
+
+func (loc *Locator) addSecondSet(p *List) {
+	p.Second = p.State.Entry(p.Partition).Second()
 	for _, id := range p.Second {
 		if !slices.Contains(p.Replicas, id) {
-			loc.addByHealth(&p, id)
+			loc.addByHealth(p, id)
 		}
 	}
-	return p
 }
 
 // addByHealth appends a replica to p.up or p.down.
@@ -81,7 +101,7 @@ func (loc *Locator) addByHealth(p *List, id ring.NodeID) {
 	p.Down = append(p.Down, id)
 }
 
-// WriteCoordinators returns the nodes that can coordinate a write, in failover order.
+// WriteCoordinators returns the nodes that can coordinate a write, in failover order. The caller must not modify them.
 //
 // The first live replica in the preference list coordinates all writes of a key, which serializes them as on a single
 // machine. All nodes must agree on that order, so it ignores measured latency. Only a replica that has announced a
@@ -90,7 +110,11 @@ func (loc *Locator) addByHealth(p *List, id ring.NodeID) {
 // A replica that takes over, or a coordinator that returns, may have missed the latest write. The write path
 // compensates for that with preceding reads and follow-up writes.
 func (loc *Locator) WriteCoordinators(p *List, strict bool) []ring.NodeID {
-	coordinators := loc.ReadCoordinators(p, strict)
+	if p.IsReplica && len(p.Down) == 0 && slices.IsSortedFunc(p.Replicas, p.CompareCoordinators) {
+		return slices.Clip(p.Replicas)
+	}
+
+	coordinators := slices.Clone(loc.ReadCoordinators(p, strict))
 	slices.SortStableFunc(coordinators, p.CompareCoordinators)
 	return coordinators
 }
@@ -106,8 +130,12 @@ func (p *List) CompareCoordinators(a, b ring.NodeID) int {
 
 // ReadCoordinators returns the nodes that can coordinate a request, best first: this node if it is a primary, then the
 // other live primaries by proximity. Unless the request is strict or this node is a replica, the fallbacks follow, so a
-// fallback coordinates only if no primary is reachable.
+// fallback coordinates only if no primary is reachable. The caller must not modify the result.
 func (loc *Locator) ReadCoordinators(p *List, strict bool) []ring.NodeID {
+	if p.IsReplica && len(p.Second) == 0 {
+		return slices.Clip(p.Up)
+	}
+
 	coordinators := slices.DeleteFunc(slices.Clone(p.Up), func(id ring.NodeID) bool { return !slices.Contains(p.Replicas, id) })
 	if p.IsReplica || strict {
 		return coordinators
