@@ -127,7 +127,7 @@ func (m *indexModel) writeUnit(r *rapid.T) {
 	if err := errors.Join(sent.loadObject(), putTx(v)(sent)); err != nil {
 		r.Fatalf("coordinate: %v", err)
 	}
-	w := &UnitWrite{Key: k, Change: func(tx *Tx) error { tx.Join(sent.object); return nil }}
+	w := &UnitWrite{Key: k, Writer: unitFuncs{change: func(tx *Tx) error { tx.Join(sent.object); return nil }}}
 	if rapid.Bool().Draw(r, "with a delta") {
 		sent.computeDigests()
 		w.Delta = sent.appendDelta(nil, sent.state.tree.leaves[pos.Segment(testPartitions)].Load())
@@ -136,7 +136,7 @@ func (m *indexModel) writeUnit(r *rapid.T) {
 	}
 
 	s.WriteUnit(m.ctx, KindJoin, []*UnitWrite{w})
-	m.write(r, k, w.Change) // only waits for the fsync if the unit has stored the put
+	m.write(r, k, w.Writer.Change) // only waits for the fsync if the unit has stored the put
 	m.values[k] = v
 }
 

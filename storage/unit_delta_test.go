@@ -39,7 +39,7 @@ func runWithDeltaPair(t *testing.T, f func(t *testing.T, p *deltaPair)) {
 
 func (p *deltaPair) write(t *testing.T, k Key, change func(*Tx) error) replicatedWrite {
 	t.Helper()
-	w := &UnitWrite{Key: k, Change: change, WantsDelta: true}
+	w := &UnitWrite{Key: k, Writer: unitFuncs{change: change}, WantsDelta: true}
 	p.coordinator.Preload(w, true)
 	p.coordinator.WriteUnit(t.Context(), KindPut, []*UnitWrite{w})
 	if w.Commit == nil || w.Commit.Wait(t.Context()) != nil {
@@ -52,13 +52,13 @@ func (p *deltaPair) write(t *testing.T, k Key, change func(*Tx) error) replicate
 func (p *deltaPair) install(t *testing.T, sent replicatedWrite) bool {
 	t.Helper()
 	object := must.Get(causal.Decode(sent.object.Append(nil)))(t)
-	w := &UnitWrite{Key: sent.key, Delta: sent.delta, Change: func(tx *Tx) error {
+	w := &UnitWrite{Key: sent.key, Delta: sent.delta, Writer: unitFuncs{change: func(tx *Tx) error {
 		tx.Join(object)
 		return nil
-	}}
-	next := &UnitWrite{Key: Key{Bucket: sent.key.Bucket, Key: "skipped"}, Change: func(*Tx) error {
+	}}}
+	next := &UnitWrite{Key: Key{Bucket: sent.key.Bucket, Key: "skipped"}, Writer: unitFuncs{change: func(*Tx) error {
 		return causal.DecodeInto(object, sizedObject(9, 9).Append(nil))
-	}}
+	}}}
 
 	p.replica.Preload(next, false)
 	reads := p.replica.Counters.Reads.Load() + p.replica.Counters.Heads.Load()

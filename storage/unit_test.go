@@ -21,13 +21,27 @@ type testUnit struct {
 	pending sync.WaitGroup
 }
 
+// unitFuncs is a UnitWriter. onDone may be nil.
+type unitFuncs struct {
+	change func(*Tx) error
+	onDone func(error)
+}
+
+func (f unitFuncs) Change(tx *Tx) error { return f.change(tx) }
+
+func (f unitFuncs) OnDone(err error) {
+	if f.onDone != nil {
+		f.onDone(err)
+	}
+}
+
 func (u *testUnit) add(t *testing.T, s *Store, k Key, change func(*Tx) error) *UnitWrite {
-	w := &UnitWrite{Key: k, Change: change, OnDone: func(err error) {
+	w := &UnitWrite{Key: k, Writer: unitFuncs{change, func(err error) {
 		if err != nil {
 			t.Errorf("%s: %v", k.Key, err)
 		}
 		u.pending.Done()
-	}}
+	}}}
 	s.Preload(w, false)
 	u.writes = append(u.writes, w)
 	return w
@@ -171,8 +185,8 @@ func TestWriteUnit_LowOnSpace(t *testing.T) {
 		space.free.Store(10)
 		refreshSpace(t, s, disk.SpaceFull)
 
-		shrinks := &UnitWrite{Key: testKey(1), Change: setObjectTx(2, 10)}
-		grows := &UnitWrite{Key: testKey(2), Change: setObjectTx(1, 100)}
+		shrinks := &UnitWrite{Key: testKey(1), Writer: unitFuncs{change: setObjectTx(2, 10)}}
+		grows := &UnitWrite{Key: testKey(2), Writer: unitFuncs{change: setObjectTx(1, 100)}}
 		s.Preload(grows, false)
 		s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{grows, shrinks})
 		if shrinks.Commit == nil || shrinks.Commit.Wait(t.Context()) != nil {

@@ -309,7 +309,7 @@ func TestCommit_CallbackRunsOnceAfterSync(t *testing.T) {
 			return err == nil && !c.Changed()
 		},
 		"a write in a unit": func(t *testing.T, s *Store, value uint64, onDone func(error)) bool {
-			return joinInUnit(t, s, UnitWrite{Key: testKey(1), Change: joinNewerTx(t, s, value), OnDone: onDone})
+			return joinInUnit(t, s, UnitWrite{Key: testKey(1), Writer: unitFuncs{joinNewerTx(t, s, value), onDone}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -357,7 +357,7 @@ func TestWriteUnit_SkipsBlockingWrites(t *testing.T) {
 	mustPut(t, s, testKey(1), encodeUint(1))
 	onDone, join := make(chan error, 1), joinNewerTx(t, s, 2)
 	try := func(k Key, change func(*Tx) error) bool {
-		return joinInUnit(t, s, UnitWrite{Key: k, Change: change, OnDone: func(err error) { onDone <- err }})
+		return joinInUnit(t, s, UnitWrite{Key: k, Writer: unitFuncs{change, func(err error) { onDone <- err }}})
 	}
 
 	segment := testKey(1).Position().Segment(testPartitions)

@@ -11,10 +11,22 @@ const MaxBatchJoins = 256
 // SplitLengthPrefixed splits a sequence of at most MaxBatchJoins length-prefixed messages. That is the framing of
 // MethodJoinBatch, and of the requests and responses of units.
 func SplitLengthPrefixed(body []byte) (messages [][]byte, err error) {
+	// Count the messages first, so that the result is allocated once.
 	r := codec.NewReader(body, ErrMalformed)
+	count := 0
 	for r.More() && r.Err() == nil {
-		messages = append(messages, r.Bytes(len(body)))
-		r.Check(len(messages) <= MaxBatchJoins)
+		r.Bytes(len(body))
+		count++
+		r.Check(count <= MaxBatchJoins)
 	}
-	return messages, r.End()
+	if err := r.End(); err != nil {
+		return nil, err
+	}
+
+	r = codec.NewReader(body, ErrMalformed)
+	messages = make([][]byte, count)
+	for i := range messages {
+		messages[i] = r.Bytes(len(body))
+	}
+	return messages, nil
 }

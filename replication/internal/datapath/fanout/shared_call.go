@@ -12,6 +12,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // maxSharedBytes limits the request of a SharedCall, which must arrive within the replica timeout of a small write.
@@ -30,8 +31,9 @@ type SharedCall struct {
 	bodies   [][]byte // the response to each part
 	hasEnded atomic.Bool
 
-	mu      sync.Mutex // guards adopted
+	mu      sync.Mutex // guards the fields below
 	adopted []*adoptedPart
+	timer   clock.Timer // gives up the call; nil unless Send has returned before its end
 }
 
 // bodyPool holds the buffers of calls that have succeeded.
@@ -69,7 +71,6 @@ func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, rout
 		Method: method, Class: rpc.Small, Body: *s.buffer(), Within: route.Params.Timeout, Pieces: &s.fragments,
 		Document: route.Placement.State.Version,
 	}
-	ctx, cancel := d.Lifecycle.WithTimeout(context.Background(), call.Within)
 	s.sentAt = d.Clock.Now()
 
 	sent := d.RPC.Send(d.Health.Target(to), call, 0, func(reply rpc.Reply) {
@@ -78,10 +79,15 @@ func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, rout
 			bodyPool.Put(s.body) // after an error, the connection may still be sending it
 		}
 		s.complete(reply)
-		cancel()
 		onReply()
 	})
-	context.AfterFunc(ctx, func() { sent.GiveUp(context.Cause(ctx)) })
+
+	// A node that closes need not give up the call, because its endpoint then fails all calls.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.hasEnded.Load() {
+		s.timer = d.Clock.AfterFunc(call.Within, func() { sent.GiveUp(context.DeadlineExceeded) })
+	}
 	return sent
 }
 
@@ -98,6 +104,9 @@ func (s *SharedCall) complete(reply rpc.Reply) {
 
 	s.mu.Lock()
 	adopted := s.adopted
+	if s.timer != nil {
+		s.timer.Stop()
+	}
 	s.mu.Unlock()
 	for _, part := range adopted {
 		reply, _ := part.Reply()

@@ -85,6 +85,10 @@ func (req *writeRequest) hasETagCondition() bool {
 // checkPreconditions evaluates If-Match and If-None-Match against the live siblings. Two coordinators can both find
 // the condition true; votedWrite decides between them.
 func (req *writeRequest) checkPreconditions(live []causal.Sibling) error {
+	if req.options.IfMatch == "" && req.options.IfNoneMatch == "" {
+		return nil
+	}
+
 	tag := read.ETagOf(live)
 	if want := req.options.IfMatch; want != "" && tag == "" {
 		return fmt.Errorf("%w: %q in bucket %q was %w, so it does not match the ETag %q", request.ErrPrecondition, req.key.Key, req.key.Bucket, request.ErrNotFound, want)

@@ -14,7 +14,7 @@ func TestDecodeWriteAck_RequiresFsync(t *testing.T) {
 		body     []byte
 		ok       bool
 	}{
-		"ack after fsync":              {body: message.EncodeAckFlags(true, false), ok: true},
+		"ack after fsync":              {body: new(message.Join).Ack(), ok: true},
 		"no fsync for a synced put":    {body: []byte{0}},
 		"no fsync for an unsynced put": {unsynced: true, body: []byte{0}, ok: true},
 		"empty response":               {unsynced: true, body: nil},

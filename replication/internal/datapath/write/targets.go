@@ -26,12 +26,15 @@ type writeTargets struct {
 	referenceHintsFor []ring.NodeID
 }
 
+// usualTargets is the number of other replicas in a cluster with the default settings.
+const usualTargets = 2
+
 // chooseTargets returns the other nodes that receive the write. Together with this node they are the first N healthy
 // nodes of the preference list: every primary that is up and, unless the request is strict, one fallback for each
-// primary that is down.
-func (wp *Path) chooseTargets(route *placement.Route) (t writeTargets) {
+// primary that is down. It appends them to buffer, which is empty.
+func (wp *Path) chooseTargets(route *placement.Route, buffer []writeTarget) (t writeTargets) {
 	p := &route.Placement
-	t.targets = make([]writeTarget, 0, len(p.Up))
+	t.targets = buffer
 	for _, id := range p.Up {
 		if id != wp.Self {
 			t.targets = append(t.targets, writeTarget{node: id})
