@@ -3,9 +3,7 @@ package client
 import (
 	"bytes"
 	"encoding/base64"
-	"strconv"
 
-	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -30,26 +28,6 @@ func parsePlainEntry(line []byte) (entry request.Entry, isPlain bool) {
 
 	entry.Cursor = string(p.readField(cursorName))
 	return entry, entry.Key != "" && entry.Cursor != "" && string(p.rest) == "}\n"
-}
-
-// parsePlainGet is parsePlainEntry for the wire.BatchResult of a get that has found one value; n is the item's index. It
-// saves 14% of the CPU that the client and the nodes together spend on a batch of 1,000 gets.
-func parsePlainGet(line []byte) (n int, value request.Value, isPlain bool) {
-	rest, hasIndex := bytes.CutPrefix(line, []byte(`{"n":`))
-	digits, rest, _ := bytes.Cut(rest, []byte(","))
-	p := lineParser{rest: rest}
-	id := p.readField(`"status":200,"id":"`)
-	n, err := strconv.Atoi(string(digits))
-	if !hasIndex || id == nil || err != nil {
-		return 0, value, false
-	}
-
-	sibling, err := p.readSibling(id)
-	value.Siblings = []request.Sibling{sibling}
-	value.Context = request.Context(p.readField(`,"context":"`))
-	value.ETag = string(p.readField(`,"etag":"`))
-	value.Answers, _ = wire.ParseAnswers(string(p.readField(`,"answers":"`))) // zero if the field is malformed
-	return n, value, err == nil && string(p.rest) == "}\n"
 }
 
 // lineParser reads fields in a fixed order. It does not advance past one that it cannot read, so the rest of the line

@@ -161,7 +161,7 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.
 func ParseBatch(body []byte) ([]request.Item, error) {
 	items := make([]request.Item, 0, min(bytes.Count(body, []byte{'\n'}), request.MaxBatch))
-	items, rest := parsePlainPuts(items, body)
+	items, rest := parsePlainItems(items, body)
 	return decodeItems(items, body, len(body)-len(rest))
 }
 
@@ -200,6 +200,18 @@ func decodeItems(items []request.Item, body []byte, offset int) ([]request.Item,
 	}
 }
 
+// ProblemOf returns the problem document for the error of an item, or nil if it has none.
+func ProblemOf(i *request.Item, err error) *problem.Problem {
+	if err == nil {
+		return nil
+	}
+	p := problem.Of(err)
+	if i.Get != "" {
+		p.Outcome = request.None
+	}
+	return &p
+}
+
 // ResultOf converts the result of item n to its JSON form.
 func ResultOf(n int, i *request.Item, r request.BatchResult) BatchResult {
 	out := BatchResult{N: &n, Context: string(r.Value.Context + r.Receipt.Context), ETag: r.Value.ETag + r.Receipt.ETag, Operation: r.Receipt.OpID}
@@ -208,11 +220,8 @@ func ResultOf(n int, i *request.Item, r request.BatchResult) BatchResult {
 	}
 	switch {
 	case r.Err != nil:
-		p := problem.Of(r.Err)
-		if i.Get != "" {
-			p.Outcome = request.None
-		}
-		out.Status, out.Problem = p.Status, &p
+		out.Problem = ProblemOf(i, r.Err)
+		out.Status = out.Problem.Status
 	case i.Get == "":
 		out.Status = http.StatusNoContent
 		out.Acks = FormatReceipt(r.Receipt)
