@@ -51,9 +51,9 @@ func TestCost_Budget(t *testing.T) {
 			want requestCost
 		}{
 			// Each replica writes the object and a record of the leaf log.
-			{"put", put, requestCost{allocations: 145, messages: 2, keysWritten: 6}},
-			{"get under a lease", get, requestCost{allocations: 32}},
-			{"quorum get", strictGet, requestCost{allocations: 55, messages: 1}},
+			{"put", put, requestCost{allocations: 107, messages: 2, keysWritten: 6}},
+			{"get under a lease", get, requestCost{allocations: 15}},
+			{"quorum get", strictGet, requestCost{allocations: 37, messages: 1}},
 		} {
 			time.Sleep(time.Second) // leases are granted only some time after a start or a write
 			frame := encodeCall(t, nil, 1, true, &tc.call)
@@ -64,6 +64,38 @@ func TestCost_Budget(t *testing.T) {
 			if got != tc.want {
 				t.Errorf("a %s costs %+v, want %+v", tc.name, got, tc.want)
 			}
+		}
+	})
+}
+
+// Under load, puts share the allocations of their unit. With 64 callers on real processes, a unit has about six puts.
+func TestCost_PutsOfUnit(t *testing.T) {
+	must.SkipUnlessLong(t) // see TestCost_Budget
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+
+	noAntiEntropy := func(o *henge.Options) { o.AntiEntropyInterval = -1 }
+	withClusterOptions(t, 3, noAntiEntropy, func(t *testing.T, c *testCluster) {
+		const puts, maxAllocations = 6, 36
+		var frames []byte
+		for i, key := range keysCoordinatedBy(c.nodes[0], "key", puts) {
+			put := wire.Call{Op: wire.OpPut, Bucket: "default", Key: key, Value: make([]byte, 1024)}
+			frames = encodeCall(t, frames, uint32(i), false, &put)
+		}
+
+		conn := upgradeConn(t, c.nodes[0])
+		response := make([]byte, 1<<16)
+		got := measureCost(t, c, func() {
+			must.Get(conn.Write(frames))(t)
+			for received := 0; received < puts; {
+				n := must.Get(conn.Read(response))(t)
+				received += countSuccesses(response[:n])
+			}
+		})
+
+		t.Logf("%d puts: %+v", puts, got)
+		if got.allocations > puts*maxAllocations {
+			t.Errorf("a put makes %.1f allocations, want at most %d", got.allocations/puts, maxAllocations)
 		}
 	})
 }

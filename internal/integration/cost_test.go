@@ -91,8 +91,8 @@ func countingNetwork(n rpc.Network, bytes *atomic.Int64) rpc.Network {
 // write is fsynced twice. A forwarded put sends its value once more. Costs are counted per request, so they do not
 // depend on the machine. Unlike TestCost_SingleRequest, this test sums over all nodes.
 //
-// Allocations include the clients and the in-memory network and disks; the measured values are 140 per put and 48 per
-// get.
+// Allocations include the clients and the in-memory network and disks. Their bounds allow for small units; TestCost_Budget
+// has tight ones.
 func TestCost_ConcurrentLoad(t *testing.T) {
 	const (
 		clients, each = 32, 25
