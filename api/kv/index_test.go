@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -151,5 +152,25 @@ func TestEnsureIndex_UnsetTimes(t *testing.T) {
 		if warning := must.Get(node.Index(ctx, "tickets", name))(t).Warning; strings.Join(keys, " ") != "closed" || warning != "" {
 			t.Errorf("%s lists %q, and warns %q", name, keys, warning)
 		}
+	}
+}
+
+// An enumeration is written as text, but omitted like a number if it has its first constant.
+func TestEnsureIndex_OmittedEnumeration(t *testing.T) {
+	type alert struct {
+		Omitted  slog.Level  `json:"omitted,omitempty"`
+		Zero     slog.Level  `json:"zero,omitzero"`
+		Optional *slog.Level `json:"optional,omitempty"`
+		Plain    slog.Level  `json:"plain"`
+	}
+	ctx := t.Context()
+	node, _ := startNodeAndClient(t)
+	must.Get(node.OpenBucket(ctx, "alerts", henge.BucketSettings{}))(t)
+
+	for _, field := range []string{"omitted", "zero"} {
+		wantError(t, kv.EnsureIndex[alert](ctx, node, "alerts", field, field), henge.ErrBadParam)
+	}
+	for _, field := range []string{"optional", "plain"} {
+		must.Do(t, kv.EnsureIndex[alert](ctx, node, "alerts", field, field))
 	}
 }
