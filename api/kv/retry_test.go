@@ -129,9 +129,11 @@ func TestJSON_NoReplica(t *testing.T) {
 	if _, err := counts.Read(t.Context(), "k"); henge.IsAbsent(err) || client.IsAbsent(err) {
 		t.Errorf("%v counts as absent", err)
 	}
-	for _, result := range []error{henge.ErrDelete, henge.ErrUnchanged} {
+	for _, result := range []error{henge.ErrDelete, henge.ErrUnchanged, errors.New("sold out")} {
 		_, err := counts.Update(t.Context(), "k", func(int) (int, error) { return 0, result })
-		wantError(t, err, henge.ErrNoReplica)
+		if !errors.Is(err, henge.ErrNoReplica) || errors.Is(err, result) {
+			t.Errorf("an update whose function returns %q: %v, want only ErrNoReplica", result, err)
+		}
 	}
 }
 

@@ -3,9 +3,11 @@
 package clients
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,6 +19,7 @@ import (
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/replication/request"
 )
 
 // The packages' own tests cover 500 callers of one key, shared writes, nested updates, and what ends the wait.
@@ -133,4 +136,39 @@ func runCalls(t testing.TB, d driver, c command, callers, calls int) {
 		})
 	}
 	group.Wait()
+}
+
+// If only fallbacks respond, an update's function takes the key for absent, so its own error must not reach the caller.
+func TestUpdate_FunctionFailsWithoutReplica(t *testing.T) {
+	scripts := map[string]string{
+		"python": `
+import sys
+from henge import Bucket, HengeError
+
+def sell(stock):
+    raise LookupError("sold out")
+
+try:
+    Bucket(sys.argv[1], "stock").update("k", sell)
+except HengeError as error:
+    print(error.code)
+`,
+		"js": `
+import { Bucket } from 'henge-client'
+
+const sell = () => { throw new RangeError('sold out') }
+await new Bucket(process.argv[2], 'stock').update('k', sell).catch(error => console.log(error.code))
+`,
+	}
+
+	fallback := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		problem.Write(w, problem.Of(errors.Join(request.ErrNotFound, request.ErrNoReplica)))
+	}))
+	t.Cleanup(fallback.Close)
+
+	forEachPackage(t, func(t *testing.T, language string) {
+		if got := output(t, scriptCommand(t, language, scripts[language], fallback.URL)); got != "no_replica\n" {
+			t.Errorf("the update has failed with the code %q, want no_replica", got)
+		}
+	})
 }

@@ -187,7 +187,8 @@ export class Update {
       if (value === DELETE) return { result: { value: null }, change: 'delete' }
       return { result: { value }, change: encodeValue(value, { raw, sources: siblings.map(({ data }) => data) }) }
     } catch (error) {
-      return { result: { error } }
+      // An exception such as "sold out" may result only from the value that the read has missed.
+      return { result: { error: readError && !this.#hasEnded ? readError : error } }
     }
   }
 

@@ -140,7 +140,8 @@ class Update:
                 raise TypeError(f"update {self._key!r}: the function returned None; want a value, UNCHANGED or DELETE")
             member.proposal = self._encode(entry, value, read_error)
         except Exception as error:
-            member.proposal = Proposal(error=error)
+            # An exception such as "sold out" may result only from the value that the read has missed.
+            member.proposal = Proposal(error=read_error or error)
 
         if self._closed.is_set() and member.proposal.has_change:
             raise self._closed_error("none")
