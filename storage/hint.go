@@ -234,7 +234,7 @@ func (hs *Hints) All(ctx context.Context, after *Key) iter.Seq2[HintRecord, erro
 // Scan is like Store.Scan for hints.
 func (hs *Hints) Scan(ctx context.Context, from ScanFrom, last ring.Position) iter.Seq2[HintRecord, error] {
 	return func(yield func(HintRecord, error) bool) {
-		for p := range hs.reader.scanRaw(ctx, sectionHint, from.lowerBound(sectionHint), last) {
+		for p := range hs.reader.scanRaw(ctx, sectionHint, "", from.lowerBound(sectionHint), last) {
 			r := HintRecord{Key: p.key, Position: p.pos}
 			err := p.err
 			if err == nil {

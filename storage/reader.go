@@ -110,15 +110,27 @@ type rawRecord struct {
 	err   error
 }
 
+// ScanBucket is like Scan, for a caller that wants only one bucket. It does not read the large objects of the others, and
+// what it yields of those buckets may be outdated, so that it serves only to measure the scan's progress.
+func (s *Store) ScanBucket(ctx context.Context, bucket string, from ScanFrom, last ring.Position) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		for p := range s.reader.scanRaw(ctx, sectionObject, bucket, from.lowerBound(sectionObject), last) {
+			if r, err := s.reader.decodeRecord(p); !yield(r, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
 // scanRaw yields the undecoded objects or hints from the given Pebble key up to and including the given ring position,
-// skipping quarantined partitions. It stops after yielding an error.
-func (r *objectReader) scanRaw(ctx context.Context, section keySection, lower []byte, last ring.Position) iter.Seq[rawRecord] {
+// skipping quarantined partitions. It stops after yielding an error. The bucket may be empty; see Store.ScanBucket.
+func (r *objectReader) scanRaw(ctx context.Context, section keySection, bucket string, lower []byte, last ring.Position) iter.Seq[rawRecord] {
 	upper := positionEnd(section, last)
 	return func(yield func(rawRecord) bool) {
 		for lower != nil {
 			var page []rawRecord
 			var err error
-			page, lower, err = r.readPage(ctx, section, lower, upper, pageLimits{pageRecords, pageBytes})
+			page, lower, err = r.readBucketPage(ctx, section, bucket, lower, upper, pageLimits{pageRecords, pageBytes})
 			for _, p := range page {
 				if r.partitions.stateOf(p.pos).isQuarantined() {
 					continue
@@ -143,6 +155,13 @@ type rawPage struct {
 
 // readPage reads one page of records from [lower, upper). It also returns the first key of the following page, or nil.
 func (r *objectReader) readPage(ctx context.Context, section keySection, lower, upper []byte, limits pageLimits) (_ []rawRecord, next []byte, _ error) {
+	return r.readBucketPage(ctx, section, "", lower, upper, limits)
+}
+
+// readBucketPage is like readPage, but is reliable only for the given bucket, if there is one. See Store.ScanBucket.
+func (r *objectReader) readBucketPage(
+	ctx context.Context, section keySection, bucket string, lower, upper []byte, limits pageLimits,
+) (_ []rawRecord, next []byte, _ error) {
 	if err := r.engine.enter(); err != nil {
 		return nil, nil, err
 	}
@@ -152,8 +171,13 @@ func (r *objectReader) readPage(ctx context.Context, section keySection, lower, 
 	// Load the epochs before opening the iterator, so that no record is tagged with a later epoch than it was read in.
 	raised := r.partitions.raisedEpochs()
 	read := func(db *database, lower []byte) (page rawPage, err error) {
+		it, err := db.newBucketIter(ctx, lower, upper, bucket)
+		if err != nil {
+			return page, err
+		}
+
 		size := 0
-		err = db.iterate(ctx, lower, upper, func(key, value []byte) error {
+		err = db.drainIter(ctx, it, func(key, value []byte) error {
 			pos, k, err := parseKey(key, section)
 			if err != nil {
 				return err
