@@ -58,7 +58,7 @@ func TestSlowReads_Listing(t *testing.T) {
 		{"gets of a query", lww, henge.ScanOptions{Query: openOrders}, false, listedKeys / 2},
 		{"pages in key order", lww, henge.ScanOptions{Values: true}, true, listedKeys},
 		{"pages in ring order", lww, henge.ScanOptions{Cursor: request.CursorAt(0)}, false, listedKeys},
-		{"sample that chooses the order", lww, henge.ScanOptions{AnyOrder: true}, true, listedKeys},
+		{"choice of the order", lww, henge.ScanOptions{AnyOrder: true}, true, listedKeys},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inListingLab(t, tc.settings, func(t *testing.T, l *sim.Lab) {

@@ -6,7 +6,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
-	"github.com/hengedb/henge/storage"
 )
 
 // This file has the reads of this node's disk that block the goroutine of a scan. Like those of a get, they are interrupted
@@ -18,12 +17,4 @@ func (s *ringOrder) readLocalPage(ctx context.Context, spec message.ScanRequest)
 		return message.ScanPage{}, placement.ErrSteppedAside
 	}
 	return s.scanner.Replica.ScanLocal(s.WithReadInterrupt(ctx), spec)
-}
-
-// prefersRingOrder reports whether a sample of this node's keys shows that ring order would be faster. Either order is
-// correct, so a scan that gets no sample stays in key order.
-func (k *keyOrder) prefersRingOrder(ctx context.Context) bool {
-	disks := k.scanner.Peers.Disks.View()
-	ctx = storage.WithReadInterrupt(ctx, disks.SteppedAside)
-	return disks.State(k.scanner.Self) != peers.DiskSlow && k.scanner.Replica.PrefersRingOrder(ctx, k.Bucket.Name)
 }
