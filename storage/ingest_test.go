@@ -199,7 +199,7 @@ func TestMerge_RechecksState(t *testing.T) {
 // In a bucket with a change log, only copies that are too old to be logged are ingested.
 func TestMerge_LogsRecentChanges(t *testing.T) {
 	runWithStore(t, func(t *testing.T, s *Store, _ *vfs.MemFS) {
-		s.Changes.numbers.Store(&map[string]logIDs{testKey(0).Bucket: {changes: 9}})
+		s.Changes.numbers.Store(&map[string]logIDs{testKey(0).Bucket: {changes: 9, writes: &bucketWrites{}}})
 		records := slices.DeleteFunc(remoteRecords(3, 1000, 5), func(r Record) bool { return countSiblings(t, s, r.Key) > 0 })
 		const recent = 10
 		for i := range recent {

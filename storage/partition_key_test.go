@@ -95,7 +95,7 @@ func TestPartitionKey_UnitSeesEarlierWrite(t *testing.T) {
 // While writes share a key lock, readers of the change log stop before the first of them, even if a later one has failed.
 func TestPartitionKey_SharedLockHoldsBackFeed(t *testing.T) {
 	runWithStore(t, func(t *testing.T, s *Store, _ *vfs.MemFS) {
-		s.Changes.numbers.Store(&map[string]logIDs{orderKey(0).Bucket: {changes: 2}})
+		s.Changes.numbers.Store(&map[string]logIDs{orderKey(0).Bucket: {changes: 2, writes: &bucketWrites{}}})
 		watermark := func() causal.Stamp { return s.Changes.lowWatermark(s.Clock.hybrid.Next(0)) }
 
 		var watermarks []causal.Stamp

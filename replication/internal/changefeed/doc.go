@@ -147,7 +147,8 @@
 //
 // A node keeps no state for disconnected consumers. For each bucket that has consumers, one goroutine per member tails
 // that member's log, reads the changed keys, and buffers the resulting pages for all consumers. A consumer that is
-// behind the buffer reads the logs itself until it has caught up.
+// behind the buffer reads the logs itself until it has caught up. A write wakes only the tailers of its own bucket
+// (storage/changelog_wakeup.go), and the others advance their positions once in each long poll.
 //
 // Shared pages omit large values. Each consumer reads those separately, within the node's memory budget, as a get does.
 //

@@ -103,7 +103,7 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 	}
 
 	for last := false; ; last = ctx.Err() != nil {
-		changed := f.opts.Store.Changes.News()
+		wakeup := f.opts.Store.Changes.Subscribe(req.Bucket)
 		resp := logResponse{}
 		// The cluster state version is read before the change log, so the page may include writes that were made under
 		// a newer state than the one it reports.
@@ -135,6 +135,11 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 			return resp, errWriteInFlight
 		}
 
+		// A read without a wait needs the end of the earlier writes, whatever their buckets are.
+		changed := wakeup.AnyWrite
+		if wait > 0 {
+			changed = wakeup.NextRecord(next.At)
+		}
 		select {
 		case <-changed:
 			_ = clock.Sleep(ctx, f.opts.Clock, batchDelay) // ignore cancellation, because the change log is read once more in any case
