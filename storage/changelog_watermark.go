@@ -29,10 +29,11 @@ import (
 //
 // Claim: a reader that lacks a change either finds a record of it, or is reset. Each replica logs the change when it
 // receives it. One that has received it by a copy logs it again when the hint of the replica that missed it is handed off
-// (see Tx.HandedOff). So a majority of the replicas has an ordinary record, and a reader that lacks the change has not
-// passed it: a listing reads a majority, and begins after the positions have been chosen. It may well have passed the records
-// of the other replicas, if it started while those were cut off. The reader finds the change until that majority has been
-// removed, and then one of three cases applies:
+// (see Tx.HandedOff, which also has the one exception: restarts of all such replicas in between). So a majority of the
+// replicas has an ordinary record, and a reader that lacks the change has not passed it: a listing reads a majority, and
+// begins after the positions have been chosen. It may well have passed the records of the other replicas, if it started
+// while those were cut off. The reader finds the change until that majority has been removed, and then one of three cases
+// applies:
 //
 //  1. The records were not late, and the key still exists. Its copies are then logged no earlier than those records, and
 //     the reader reads the copies again from its position in the removed logs.

@@ -161,7 +161,8 @@
 //
 // The members inherit the watermark of a leaving member in the background. If none of them reaches it between its last late
 // record and its removal, and the same happens to the other replicas that have such a record, a consumer that is behind can
-// miss the change.
+// miss the change. So can a consumer that started while a network partition hid a write, if the replicas that missed the
+// write are replaced, and all the new ones restart before its hint is delivered (storage.Tx.HandedOff).
 //
 // A key that was deleted in time can get an expiry event if its delete has no removal record or did not see the key's
 // latest write, or if the tombstone was collected before the feed read a stale replica's record. A key can expire
