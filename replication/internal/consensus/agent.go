@@ -42,6 +42,8 @@ type Agent struct {
 	// competitor is the last Paxos proposal by another node that this node promised or accepted.
 	competitor atomic.Pointer[competingProposal]
 
+	lastDecoded atomic.Pointer[ring.State] // see decodeState
+
 	history     history
 	fetches     fetchTable
 	broadcaster broadcaster
@@ -198,7 +200,7 @@ type Log interface {
 	LoadAcceptor() ([]byte, error)
 	SaveAcceptor(ctx context.Context, record []byte) error
 	LoadState() ([]byte, error)
-	SaveState(ctx context.Context, raw []byte) error
+	SaveState(ctx context.Context, state *ring.State) error // saves state.Raw()
 	// LoadDiscarded returns the names of the archived cluster states. When a recovery from a lost majority
 	// (Agent.Force) replaces a cluster state and may lose some of its changes, the replaced state is archived.
 	// SaveDiscarded archives a state permanently, for manual inspection, and is idempotent.

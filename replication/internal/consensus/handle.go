@@ -112,7 +112,7 @@ func (a *Agent) handleVote(ctx context.Context, from ring.NodeID, m Message) (Me
 		var err error
 		m, err = a.history.expand(m)
 		if err == nil {
-			_, err = DecodeSuccessor(m.Base, current.Cluster, m.State)
+			_, err = a.decodeSuccessor(m.Base, current.Cluster, m.State)
 		}
 		if err != nil {
 			return a.newRejection(m, err.Error()), nil

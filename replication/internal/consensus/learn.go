@@ -56,7 +56,7 @@ func (a *Agent) adoptEncoded(ctx context.Context, raw []byte) error {
 	if current := a.ClusterState(); current != nil && bytes.Equal(raw, current.Raw()) {
 		return a.waitInstalled(ctx) // a state often arrives twice, and decoding it is slow
 	}
-	state, err := ring.Decode(raw)
+	state, err := a.decodeState(raw)
 	if err != nil {
 		return fmt.Errorf("adopt cluster state: %w", err)
 	}
@@ -64,6 +64,19 @@ func (a *Agent) adoptEncoded(ctx context.Context, raw []byte) error {
 		return fmt.Errorf("adopt cluster state %s: %w", state.Name(), err)
 	}
 	return nil
+}
+
+// decodeState is ring.Decode with a cache of one entry, because the state that a node has just proposed or accepted is
+// usually the next that it adopts, and decoding is the largest cost of a decision.
+func (a *Agent) decodeState(raw []byte) (*ring.State, error) {
+	if last := a.lastDecoded.Load(); last != nil && bytes.Equal(raw, last.Raw()) {
+		return last, nil
+	}
+	state, err := ring.Decode(raw)
+	if err == nil {
+		a.lastDecoded.Store(state)
+	}
+	return state, err
 }
 
 // installMode is the precondition for installing a cluster state.
@@ -117,7 +130,7 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 	if err := a.archiveDiscardedLocked(ctx, state); err != nil {
 		return nil, err
 	}
-	if err := a.opts.Log.SaveState(ctx, state.Raw()); err != nil {
+	if err := a.opts.Log.SaveState(ctx, state); err != nil {
 		return nil, fmt.Errorf("persist cluster state: %w", err)
 	}
 

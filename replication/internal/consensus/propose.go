@@ -108,7 +108,7 @@ func (a *Agent) applyEdit(edit Edit) (base, value *ring.State, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidEdit, err)
 	}
-	value, err = DecodeSuccessor(base.Name(), base.Cluster, raw)
+	value, err = a.decodeSuccessor(base.Name(), base.Cluster, raw)
 	return base, value, err
 }
 
@@ -198,11 +198,11 @@ func (a *Agent) retryDelay(attempt int, elapsed time.Duration) time.Duration {
 	return half + time.Duration(a.opts.Rand()%uint64(half))
 }
 
-// DecodeSuccessor decodes a proposed successor of the cluster state base. It returns ErrInvalidEdit unless the
+// decodeSuccessor decodes a proposed successor of the cluster state base. It returns ErrInvalidEdit unless the
 // successor belongs to the given cluster and has the next version and the same era. The era counts recoveries from a
 // lost majority, and only Force may change it.
-func DecodeSuccessor(base ring.Name, cluster string, raw []byte) (*ring.State, error) {
-	next, err := ring.Decode(raw)
+func (a *Agent) decodeSuccessor(base ring.Name, cluster string, raw []byte) (*ring.State, error) {
+	next, err := a.decodeState(raw)
 	if err != nil {
 		return nil, err
 	}

@@ -30,8 +30,8 @@ func (s LocalState) Name() ring.Name {
 // Respond processes a Paxos prepare or accept request, or a fetch of the cluster state. If save is true, next.Record
 // must be durable before resp is sent; if persisting fails, the node must stay in state s and send no response.
 //
-// The caller must have validated the value of an accept request with DecodeSuccessor. A response of KindBehind means
-// that this node should fetch the sender's cluster state and try again.
+// The caller must have validated the value of an accept request with Agent.decodeSuccessor. A response of KindBehind
+// means that this node should fetch the sender's cluster state and try again.
 func (s LocalState) Respond(from ring.NodeID, m Message) (next LocalState, resp Message, save bool) {
 	resp = Message{Base: m.Base, Ballot: m.Ballot, Current: s.Name()}
 

@@ -30,18 +30,14 @@ func (l consensusLog) LoadState() ([]byte, error) { return l.store.Meta.Document
 // SaveState persists a cluster state, after raising the data directory's format version to the version that the state
 // requires. It first binds the store permanently to the state's cluster ID, so that a state of another cluster is
 // rejected before it can upgrade the directory.
-func (l consensusLog) SaveState(ctx context.Context, raw []byte) error {
-	state, err := ring.Decode(raw)
-	if err != nil {
-		return err
-	}
+func (l consensusLog) SaveState(ctx context.Context, state *ring.State) error {
 	if err := l.store.Meta.BindCluster(ctx, state.Cluster); err != nil {
 		return err
 	}
 	if err := l.store.Directory.RaiseLevel(state.Format); err != nil {
 		return err
 	}
-	return l.store.Meta.SaveDocument(ctx, raw)
+	return l.store.Meta.SaveDocument(ctx, state.Raw())
 }
 
 // metaDiscarded is the metadata key of the list of cluster states that "henge layout force" discarded. Each state is
