@@ -217,6 +217,27 @@ func TestMerge_LogsRecentChanges(t *testing.T) {
 	})
 }
 
+// An ingested copy has no record, so the handoff of its hint logs it, although that changes nothing.
+func TestMerge_HandoffLogsIngestedCopy(t *testing.T) {
+	runWithStore(t, func(t *testing.T, s *Store, _ *vfs.MemFS) {
+		s.Changes.numbers.Store(&map[string]logIDs{testKey(0).Bucket: {changes: 9, writes: &bucketWrites{}}})
+		records := slices.DeleteFunc(remoteRecords(3, 1000, 5), func(r Record) bool { return countSiblings(t, s, r.Key) > 0 })
+		must.Get(s.Merge(t.Context(), records, mergeAll))(t)
+		if must.Get(s.db.hasKeyIn(sectionChange.bounds()))(t) {
+			t.Fatal("a copy was logged")
+		}
+
+		must.Do(t, s.WriteSynced(t.Context(), records[0].Key, KindRepair, func(tx *Tx) error {
+			tx.Join(records[0].Object)
+			tx.HandedOff(records[0].Object)
+			return nil
+		}))
+		if !must.Get(s.db.hasKeyIn(sectionChange.bounds()))(t) {
+			t.Error("the handoff was not logged")
+		}
+	})
+}
+
 // A rebalance ingests sstables for minutes on end, and must not keep compactions from yielding to clients.
 func TestIngest_KeepsCompactionPacing(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), smallMemTable)
