@@ -123,7 +123,8 @@ func (c *call) handleFramedWrite() int {
 	}
 
 	status := writeStatus(op, &conds)
-	defer c.reserveReturnedValue(&receipt).Leave()
+	reservation := c.reserveReturnedValue(&receipt)
+	defer reservation.Leave()
 	reply := wire.Reply{HasReceipt: true, Receipt: receipt}
 	reply.Receipt.OpID = "" // the client knows it
 	reply.Receipt.Created = receipt.Created || status == http.StatusCreated

@@ -156,10 +156,10 @@ type transportClient struct {
 	isFramed bool
 }
 
-// dialBothTransports returns a client without frames for the first node, and one with frames for the second.
-func dialBothTransports(t *testing.T, nodes [2]http.Handler, configure func(*client.Options)) (both [2]transportClient) {
+// dialBothTransports returns two clients of a node, the first without frames and the second with them.
+func dialBothTransports(t *testing.T, node http.Handler, configure func(*client.Options)) (both [2]transportClient) {
 	t.Helper()
-	for i, node := range nodes {
+	for i := range both {
 		c := transportClient{counter: &transportCounter{node: node}, isFramed: i == 1}
 		o := serveInMemory(t, c.counter)
 		o.Pinned = true
@@ -309,7 +309,7 @@ func TestTransports_SameArgumentsAndResults(t *testing.T) {
 		settings ring.Settings
 		client   client.Options
 		deadline time.Duration
-		every    int // of the requests are sent, if the difference does not depend on them
+		every    int // only every nth request is sent, where the case affects all alike
 	}{
 		"one attempt":     {client: client.Options{Attempts: 1}, every: 1},
 		"with deadlines":  {every: 1, client: client.Options{Attempts: 2}},
@@ -327,7 +327,7 @@ func TestTransports_SameArgumentsAndResults(t *testing.T) {
 			o.Rand = func() uint64 { return 1 }
 			o.MaxValue = func() int64 { return scriptedMaxValue }
 			server := must.Get(api.New(o))(t)
-			clients := dialBothTransports(t, [2]http.Handler{server, server}, func(o *client.Options) {
+			clients := dialBothTransports(t, server, func(o *client.Options) {
 				o.Attempts, o.Bulk, o.Cluster, o.Token = tc.client.Attempts, tc.client.Bulk, tc.client.Cluster, tc.client.Token
 			})
 
@@ -378,7 +378,7 @@ func TestTransports_SameResultsOnNode(t *testing.T) {
 			}
 			h := node.Handler()
 			token := must.Get(adminClient(t, h).CreateToken(t.Context(), "t", client.TokenChange{Rights: grants}))(t)
-			clients := dialBothTransports(t, [2]http.Handler{h, h}, func(o *client.Options) { o.Token, o.Rand = token.Secret, nil })
+			clients := dialBothTransports(t, h, func(o *client.Options) { o.Token, o.Rand = token.Secret, nil })
 
 			for _, q := range keyRequests() {
 				if strings.HasPrefix(q.key, "fail/") {
@@ -395,4 +395,22 @@ func TestTransports_SameResultsOnNode(t *testing.T) {
 			}
 		}))
 	}
+}
+
+// Over either transport, a write returns the value only to a caller that may read it.
+func TestTransports_ReturnNeedsReadRight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := openNode(t).Handler()
+		admin := adminClient(t, h)
+		for _, rights := range [][]string{{"write"}, {"write", "read"}} {
+			change := client.TokenChange{Rights: []ring.Grant{{Bucket: "default", Can: rights}}}
+			token := must.Get(admin.CreateToken(t.Context(), strings.Join(rights, "-"), change))(t)
+			for _, c := range dialBothTransports(t, h, func(o *client.Options) { o.Token, o.Rand = token.Secret, nil }) {
+				r := c.send(t.Context(), t, "default", keyRequest{op: "put", key: "k", write: request.WriteOptions{Return: true}})
+				if r.Receipt.Acks == 0 || (r.Receipt.Value != nil) != (len(rights) == 2) {
+					t.Errorf("rights %v, framed %v: %+v", rights, c.isFramed, r)
+				}
+			}
+		}
+	})
 }
