@@ -307,25 +307,20 @@ func (o *Object) HasRuns() bool {
 	return o != nil && o.Policy == Merge && slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return s.HasRuns() })
 }
 
-// IncrementRange returns the dots that a context covers if it covers any increment of counter entry s, and if it covers all
-// of them. The first is zero if there is no such dot, as for a fold.
-func (s *Sibling) IncrementRange() (first, last Dot) {
+// LastIncrement returns the dot that a context covers if it covers all increments of counter entry s. That is the entry's own
+// dot, unless s is a result of SeenPart.
+func (s *Sibling) LastIncrement() Dot {
 	c, ok := decodeCounterEntry(s)
 	if !ok || s.ContentType != Counter {
-		return Dot{}, s.Dot
+		return s.Dot
 	}
 
-	// A result of SeenPart ends before its dot.
 	r := &c.runs[0]
-	last = Dot{r.first.Actor, max(r.first.Counter, r.since)}
+	last := Dot{r.first.Actor, max(r.first.Counter, r.since)}
 	if len(r.listed) > 0 {
 		last.Counter = max(last.Counter, r.listed[len(r.listed)-1].position)
 	}
-
-	if r.flags&runUndated != 0 {
-		return Dot{}, last
-	}
-	return r.first, last
+	return last
 }
 
 func isRuns(pair Pair) bool { return pair.Name == runsName }

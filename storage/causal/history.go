@@ -26,17 +26,17 @@ const (
 	ReplacedElement  ReplacedKind = iota // an element that was removed from an array in a register
 	ReplacedMember                       // a member of a set
 	ReplacedRegister                     // a register
-	ReplacedCounter                      // a counter or a fold, with the hash of the sum of all that the write has removed at its path
+	ReplacedCounter                      // a counter or a fold, or the part of one that a reset has cancelled
 )
 
-// ReplacedEntry is a record in the history of a document. For a counter, Removed and Entry are the Sibling.IncrementRange of
-// what the write has cancelled.
+// ReplacedEntry is a record in the history of a document.
 type ReplacedEntry struct {
 	By      Dot   // the write that has replaced the entry
 	At      Stamp // the timestamp of that write
-	Entry   Dot   // the entry's Origin.Content; for an element, the Origin.Set of its array
+	Entry   Dot   // the entry's Origin.Content; for an element, the Origin.Set of its array; for a counter, its LastIncrement
 	Written Stamp // the timestamp of the entry
 	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero
+	Sum     int64 // only for a counter
 	Path    uint32
 	Hash    uint32 // of the path and the value; 0 if the entry had expired
 	Kind    ReplacedKind
@@ -51,7 +51,8 @@ func compareReplaced(a, b ReplacedEntry) int {
 		return cmp.Compare(b.At, a.At)
 	}
 	return cmp.Or(a.By.Compare(b.By), cmp.Compare(a.Kind, b.Kind), a.Entry.Compare(b.Entry), cmp.Compare(a.Hash, b.Hash),
-		cmp.Compare(a.Path, b.Path), cmp.Compare(a.Written, b.Written), a.Removed.Compare(b.Removed), cmp.Compare(a.encodedFlags(), b.encodedFlags()))
+		cmp.Compare(a.Path, b.Path), cmp.Compare(a.Written, b.Written), a.Removed.Compare(b.Removed), cmp.Compare(a.Sum, b.Sum),
+		cmp.Compare(a.encodedFlags(), b.encodedFlags()))
 }
 
 // joinHistories returns the newest records of both lists, of which only the first has to be a history.
@@ -78,11 +79,11 @@ func (o *Object) WithReplaced(records []ReplacedEntry) *Object {
 // A Summary identifies the entries that a read of a document has found. The zero value means that they are unknown.
 type Summary struct {
 	Checksum uint64 // of the registers and members, by their Origin.Content
-	Numbers  uint64 // how many paths have counters, whose dots change with every increment; 0 if their values were omitted
+	Sums     uint64 // the checksum of the counters, by their paths and sums; 0 if there are none, or their values were omitted
 }
 
-// Summary returns the summary of a read of the document o. It requires format level 11.
-func (o *Object) Summary() Summary { return o.summarize(o.Context, nil) }
+// EntryChecksum returns Summary.Checksum for a read of the document o.
+func (o *Object) EntryChecksum() uint64 { return o.checksumOfRead(o.Context, nil) }
 
 // ReplacedSince returns the records of what a client with the given context has read, and others have replaced since. Those of
 // counters may also stand for later increments.
@@ -108,11 +109,10 @@ func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
 	return records
 }
 
-// AccountsFor reports whether every entry that a client has read is still in the document o, or among the given results of
-// ReplacedSince.
+// AccountsFor reports whether every register and member that a client has read is still in the document o, or among the given
+// results of ReplacedSince.
 func (o *Object) AccountsFor(seen *Seen, replaced []ReplacedEntry) bool {
-	found := o.summarize(seen.Context, replaced)
-	return found.Checksum == seen.Summary.Checksum && found.Numbers >= seen.Summary.Numbers
+	return o.checksumOfRead(seen.Context, replaced) == seen.Summary.Checksum
 }
 
 // HasContentSeenBy reports whether a client with the given context has read sibling s of o, or an entry that s only repeats.
@@ -120,7 +120,7 @@ func (o *Object) HasContentSeenBy(seen Context, s *Sibling) bool {
 	return seen.Covers(s.Source().Content) && o.IsSeenBy(seen, s)
 }
 
-func (o *Object) summarize(seen Context, replaced []ReplacedEntry) Summary {
+func (o *Object) checksumOfRead(seen Context, replaced []ReplacedEntry) uint64 {
 	var siblings []Sibling
 	if o != nil {
 		siblings = o.Siblings
@@ -129,15 +129,10 @@ func (o *Object) summarize(seen Context, replaced []ReplacedEntry) Summary {
 	// Only derived and replaced entries can be listed twice, so the others need no sorting.
 	checksum := uint64(1)
 	var repeatable []Dot
-	var numbers []uint32
 	for i := range siblings {
 		switch s := &siblings[i]; {
 		case s.Tombstone || s.ContentType == ExpiryEntry:
-		case s.ContentType == Counter || s.ContentType == Fold:
-			if !s.Stripped {
-				d := newDecoder(s.Value)
-				numbers = append(numbers, HashPath(d.Take(d.readSize())))
-			}
+		case s.ContentType == Counter || s.ContentType == Fold: // their dots change with every increment
 		case s.Origin == nil && seen.Covers(s.Dot):
 			checksum += hashDot(s.Dot)
 		case s.Origin != nil && o.HasContentSeenBy(seen, s):
@@ -146,12 +141,8 @@ func (o *Object) summarize(seen Context, replaced []ReplacedEntry) Summary {
 	}
 
 	for _, r := range replaced {
-		switch r.Kind {
-		case ReplacedRegister, ReplacedMember:
+		if r.Kind == ReplacedRegister || r.Kind == ReplacedMember {
 			repeatable = append(repeatable, r.Entry)
-		case ReplacedCounter:
-			numbers = append(numbers, r.Path)
-		case ReplacedElement:
 		}
 	}
 
@@ -159,15 +150,16 @@ func (o *Object) summarize(seen Context, replaced []ReplacedEntry) Summary {
 	for _, dot := range slices.Compact(repeatable) {
 		checksum += hashDot(dot)
 	}
-	slices.Sort(numbers)
-	return Summary{Checksum: max(checksum, 1), Numbers: uint64(len(slices.Compact(numbers)))}
+	return max(checksum, 1)
 }
 
-// hashDot mixes the bits of a dot, so that the sums of two sets of dots differ. Contexts contain the result, so it must
-// never change.
-func hashDot(d Dot) uint64 {
+func hashDot(d Dot) uint64 { return HashPair(uint64(d.Actor), d.Counter) }
+
+// HashPair mixes the bits of two numbers, so that the sums of the hashes of two sets of pairs differ. Contexts contain the
+// result, so it must never change.
+func HashPair(a, b uint64) uint64 {
 	const odd = 0x9e3779b97f4a7c15
-	h := uint64(d.Actor)*odd + d.Counter
+	h := a*odd + b
 	for range 3 {
 		h = (h ^ h>>32) * odd
 	}
@@ -213,6 +205,9 @@ func appendHistory(dst []byte, history []ReplacedEntry) []byte {
 		if flags&replacedHasRemoved != 0 {
 			dst = appendDotAfter(dst, r.Entry.Actor, r.Removed)
 		}
+		if r.Kind == ReplacedCounter {
+			dst = binary.AppendVarint(dst, r.Sum)
+		}
 		previous = r
 	}
 	return dst
@@ -235,6 +230,9 @@ func (d *decoder) readHistory() []ReplacedEntry {
 			r.Removed = r.Entry
 		} else if flags&replacedHasRemoved != 0 {
 			r.Removed = d.readDotAfter(r.Entry.Actor)
+		}
+		if r.Kind == ReplacedCounter {
+			r.Sum = d.readInt()
 		}
 		r.IsFinal = flags&replacedIsFinal != 0
 

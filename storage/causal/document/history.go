@@ -4,6 +4,7 @@ import (
 	"hash"
 	"hash/fnv"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -179,8 +180,9 @@ func (r *recorder) recordNode(n *node) {
 		value := e.json
 		if e.isCounter() {
 			record.Kind = causal.ReplacedCounter
-			record.Removed, record.Entry = e.IncrementRange()
-			value = n.counterTotal().Append(nil, 10)
+			record.Entry = e.LastIncrement()
+			record.Sum = sumCounters(n.entries[:i+1]) - sumCounters(n.entries[:i]) // counts a retried increment once
+			value = strconv.AppendInt(nil, record.Sum, 10)
 		} else if e.ContentType == kindMember {
 			record.Kind = causal.ReplacedMember
 		}

@@ -128,13 +128,148 @@ func TestSearch_PutsOfNumbers(t *testing.T) {
 	n := &numberSearch{t: t}
 	first := snapshot{actor: 1}.mustWrite(t, `{"set":{"k":0}}`)
 	n.extend([]numberState{{snapshot: first, held: first.read()}}, depth)
+	n.report(20)
+}
 
+// report fails the test if a put was wrong, or if more than one in the given number was rejected.
+func (n *numberSearch) report(putsPerRejection int) {
+	t := n.t
 	t.Logf("%d puts, of which %d are rejected", n.checked, n.rejected)
 	if len(n.wrong) > 0 {
 		slices.SortStableFunc(n.wrong, func(a, b string) int { return strings.Count(a, ";") - strings.Count(b, ";") })
 		t.Errorf("%d puts have a wrong result:\n%s", len(n.wrong), strings.Join(n.wrong[:min(len(n.wrong), 10)], "\n"))
 	}
-	if n.rejected > n.checked/20 {
-		t.Error("more than one put in twenty is rejected")
+	if n.rejected > n.checked/putsPerRejection {
+		t.Errorf("more than one put in %d is rejected", putsPerRejection)
 	}
+}
+
+// splitNumber is a replica, with the steps whose parts it has received and those whose parts it has cancelled, as sets of bits.
+type splitNumber struct {
+	snapshot
+	received, cancelled uint
+}
+
+func (s splitNumber) join(other splitNumber) splitNumber {
+	s.o = causal.Join(s.o, other.o)
+	s.clock = max(s.clock, other.clock)
+	s.received |= other.received
+	s.cancelled |= other.cancelled
+	return s
+}
+
+// model returns those of all parts that count on the replica.
+func (s splitNumber) model(all numberModel) numberModel {
+	return slices.DeleteFunc(slices.Clone(all), func(part numberPart) bool { return (s.received&^s.cancelled)>>part.step&1 == 0 })
+}
+
+// splitRead is a read of both sides of a network partition, which repairs neither.
+type splitRead struct {
+	splitNumber
+	held *heldRead
+}
+
+// splitHistory has the steps so far, all parts that they have added, and the read after each.
+type splitHistory struct {
+	sides [2]splitNumber
+	parts numberModel
+	reads []splitRead
+	steps []string
+}
+
+// splitNumberWrites lists the writes of either side, and the part that each adds. All but an increment cancel what the side has.
+var splitNumberWrites = []struct {
+	text string
+	adds numberPart
+}{
+	{`{"inc":{"n":1}}`, numberPart{amount: 1}},
+	{`{"inc":{"n":-1}}`, numberPart{amount: -1}},
+	{`{"set":{"n":2}}`, numberPart{amount: 2, isRegister: true}},
+	{`{"drop":["n"]}`, numberPart{}},
+}
+
+func (h splitHistory) after(t *testing.T, side int, text string, adds numberPart) splitHistory {
+	s := &h.sides[side]
+	s.clock = max(h.sides[0].clock, h.sides[1].clock)
+	s.snapshot = s.mustWrite(t, text)
+	if adds.isRegister || adds.amount == 0 {
+		s.cancelled = s.received
+	}
+	if adds.amount != 0 {
+		adds.step = len(h.steps)
+		s.received |= 1 << adds.step
+		h.parts = append(h.parts, adds)
+	}
+	h.steps = append(h.steps, fmt.Sprintf("n%d: %s", side+1, text))
+	return h
+}
+
+// extendSplit checks the puts after the partition has ended, and continues it by up to depth writes.
+func (n *numberSearch) extendSplit(h splitHistory, depth int) {
+	merged := h.sides[0].join(h.sides[1])
+	for i, read := range h.reads {
+		n.checkSplitPuts(h, merged, i, read)
+	}
+	if depth == 0 {
+		return
+	}
+
+	h.reads = append(h.reads, splitRead{merged, merged.read()})
+	for side := range h.sides {
+		for _, write := range splitNumberWrites {
+			n.extendSplit(h.after(n.t, side, write.text, write.adds), depth-1)
+		}
+	}
+}
+
+func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int, read splitRead) {
+	current := merged.model(h.parts)
+	wasRead := read.model(h.parts)
+	mayReject := slices.ContainsFunc(wasRead, func(part numberPart) bool { return !part.isRegister && !slices.Contains(current, part) })
+	hasReadIncrement := slices.ContainsFunc(wasRead, func(part numberPart) bool { return !part.isRegister })
+
+	// Some encoders write every number with a fraction.
+	for _, text := range []string{"0", "1", "2", "2.0", "3"} {
+		value := float64(text[0] - '0')
+		set := merged
+		set.cancelled |= read.received
+		ifSet := append(set.model(h.parts), numberPart{amount: value, isRegister: true}).value()
+		isChanged := wasRead.value() != value
+		if len(text) > 1 && ifSet != value && (isChanged || !hasReadIncrement) {
+			continue // a read adds no increments to such a starting value
+		}
+
+		want := current.value()
+		if isChanged {
+			want = ifSet
+		}
+		n.checked++
+		next, err := merged.write(`put {"k":0,"n":`+text+`}`, read.held)
+		if mayReject && errors.Is(err, ErrOldContext) {
+			n.rejected++
+		} else if got := next.fields()["n"]; err != nil || got != want {
+			n.wrong = append(n.wrong, fmt.Sprintf("%s; a put of %s with read %d gives %v, %v; want %v", strings.Join(h.steps, "; "), text, i, got, err, want))
+		}
+	}
+}
+
+// The same holds if both sides of a network partition have written the number, and the client has read only some of their resets.
+func TestSearch_PutsOfNumbersAfterPartition(t *testing.T) {
+	depth := 3
+	if statespace.Depth() != statespace.Quick {
+		depth = 5
+	}
+
+	// Both sides begin with an increment, alone or after a starting value.
+	n := &numberSearch{t: t}
+	increment, set := splitNumberWrites[0], splitNumberWrites[2]
+	empty := splitHistory{}
+	empty.sides[0].snapshot = snapshot{actor: 1}.mustWrite(t, `{"set":{"k":0}}`)
+	for _, h := range []splitHistory{empty, empty.after(t, 0, set.text, set.adds)} {
+		h = h.after(t, 0, increment.text, increment.adds)
+		h.sides[1] = h.sides[0]
+		h.sides[1].actor = 2
+		n.extendSplit(h, depth)
+	}
+	n.report(4)
 }

@@ -11,8 +11,9 @@ func (w *Writer) hasOwnExpiry(e *entry) bool {
 	return w.KeepsOwnExpiries && e.Expiry != 0 && !isRenewed
 }
 
-// isUnchangedBy reports whether a put of the given compact value leaves n as its client has read it. Sets, and values with their
-// own expiry, are compared as JSON values, because the client's encoder may have ordered fields or spelled numbers differently.
+// isUnchangedBy reports whether a put of the given compact value leaves n as its client has read it. Sets, counters, and values
+// with their own expiry are compared as JSON values, because the client's encoder may have ordered fields or spelled numbers
+// differently.
 func (n *node) isUnchangedBy(value []byte, w *Writer) bool {
 	shown := n.appendJSON(nil, w.Renderer)
 	if equalJSON(shown, value) {
@@ -25,7 +26,8 @@ func (n *node) isUnchangedBy(value []byte, w *Writer) bool {
 	}
 	isSet := w.KeepsOwnExpiries && n.hasMergeable(typeArray)
 	expires := slices.ContainsFunc(n.entries, func(e entry) bool { return w.hasOwnExpiry(&e) })
-	return (isSet || expires) && newJSONSet([][]byte{shown}).has(value)
+	isCounter := w.RecordsResets && n.hasMergeable(typeInteger)
+	return (isSet || isCounter || expires) && newJSONSet([][]byte{shown}).has(value)
 }
 
 // expiringMembers returns the values in a put's compact array that are members of the set at n with their own expiry, or

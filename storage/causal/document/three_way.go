@@ -2,9 +2,7 @@ package document
 
 import (
 	"errors"
-	"fmt"
 	"math"
-	"math/big"
 	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -19,7 +17,7 @@ import (
 // replaced by a write that the context does not cover. node.replaceObject compares the put with the former, and this file with
 // the hashes of the latter in the history. The checksum in the context shows that together they are the whole read, and the put
 // is rejected otherwise. The same comparison would succeed for a value that the client has not read, so only the records of
-// entries that the context covers are used, and none whose replacement it covers too.
+// entries that the context covers are used, and none whose replacement it covers too. read_sums.go does the same for counters.
 //
 // A coordinator that has missed a part of the read cannot complete it. To reject the put would keep a client from changing
 // sides in a network partition, so it writes the fields that it lacks, and those that it has again (see Writer.rewrite).
@@ -42,12 +40,19 @@ func (w *Writer) loadReplaced() error {
 
 	seen := &causal.Seen{Context: *w.Seen, Summary: w.Read.Summary}
 	records := w.stored.ReplacedSince(*w.Seen)
-	counters := slices.DeleteFunc(slices.Clone(records), func(r causal.ReplacedEntry) bool { return r.Kind != causal.ReplacedCounter })
-	switch {
-	case w.stored.AccountsFor(seen, counters):
+	counters := slices.DeleteFunc(slices.Clone(records), func(r causal.ReplacedEntry) bool { return !isCounterRecord(r) })
+	w.resetSums, w.hasAllSums = w.findResetSums(counters)
+
+	hasAllEntries := w.stored.AccountsFor(seen, nil)
+	if hasAllEntries {
 		// The other records are from a replica that has missed the GC round which pruned the client's context.
 		records = counters
-	case w.stored.AccountsFor(seen, records):
+	} else {
+		hasAllEntries = w.stored.AccountsFor(seen, records)
+	}
+
+	switch {
+	case hasAllEntries && w.hasAllSums:
 	case w.Read.IsMissing && w.RecordsHistory:
 		w.RewritesBefore = math.MaxUint64
 	case !w.Read.IsMissing && w.Read.Summary != causal.Summary{}:
@@ -64,7 +69,7 @@ func (w *Writer) loadReplaced() error {
 }
 
 // isAsRead reports whether a put has a field as its client read it, although others have replaced it or a part of it since.
-// had is what remains of that field. If it cannot tell, it records that in w.err.
+// had is what remains of that field.
 func (w *Writer) isAsRead(had *node, at path, value []byte) bool {
 	if len(w.replaced) == 0 || !isLeaf(value) {
 		return false
@@ -90,66 +95,10 @@ func (w *Writer) isScalarAsRead(had *node, at path, value []byte, records []caus
 		return false
 	}
 
-	if typeOf(value) == typeInteger {
-		if i := slices.IndexFunc(records, w.mayHaveReadCounter); i >= 0 {
-			return w.isResetNumberAsRead(had, at, value, records[i])
-		}
-		value = had.withoutCounters(value) // the client has read the sum of these and the register
+	if number, isWhole := wholeNumber(value); isWhole {
+		return w.isNumberAsRead(had, at, number, records)
 	}
 	return slices.Contains(w.shownRegisters(had, records), hashValue(at, value))
-}
-
-// mayHaveReadCounter reports whether r is the record of a counter that can have contributed to the client's read. A counter that
-// began after that read must not count, even if its sum happens to be the number that the put sets.
-func (w *Writer) mayHaveReadCounter(r causal.ReplacedEntry) bool {
-	hasReadNoCounter := w.Read.Summary != causal.Summary{} && w.Read.Summary.Numbers == 0
-	if r.Kind != causal.ReplacedCounter || hasReadNoCounter {
-		return false
-	}
-	return r.Removed == causal.Dot{} || w.Seen.Covers(r.Removed)
-}
-
-// hasLostPartOfNumber reports whether a put has an integer at a path where others have replaced a part of what its client has
-// read. had, which is what remains of that read, then does not show whether the client has changed the number.
-func (w *Writer) hasLostPartOfNumber(had *node, at path, value []byte) bool {
-	if len(w.replaced) == 0 || typeOf(value) != typeInteger {
-		return false
-	}
-	records := w.replaced[at.hash()]
-	return slices.ContainsFunc(records, w.mayHaveReadCounter) || w.shownRegisters(had, records) != nil
-}
-
-// isResetNumberAsRead is isAsRead for a number that others have reset, wholly or in part, since the client read its counters.
-// reset is the record of one of those counters.
-//
-// The client has read the sum of the counters that remain and of what the reset has removed, provided that it has read all of
-// the latter, and that no other write has removed anything else of it. Otherwise no record has its number, and an equal hash
-// is a coincidence: a client that has read 1 may put 2, while others increment the counter and then reset it.
-func (w *Writer) isResetNumberAsRead(had *node, at path, value []byte, reset causal.ReplacedEntry) bool {
-	removed := slices.DeleteFunc(slices.Clone(w.stored.History), func(r causal.ReplacedEntry) bool { return r.By != reset.By || r.Path != reset.Path })
-	isUnread := func(r causal.ReplacedEntry) bool { return !w.Seen.Covers(r.Entry) }
-	isOtherLoss := func(r causal.ReplacedEntry) bool {
-		isRead := r.Kind != causal.ReplacedCounter || w.mayHaveReadCounter(r)
-		return isRead && !slices.ContainsFunc(removed, func(other causal.ReplacedEntry) bool { return other.Entry == r.Entry })
-	}
-
-	if had.latestRegister() == nil && !slices.ContainsFunc(removed, isUnread) && !slices.ContainsFunc(w.replaced[reset.Path], isOtherLoss) {
-		return hashValue(at, had.withoutCounters(value)) == reset.Hash
-	}
-	if w.Read.Summary.Numbers > 0 && w.err == nil {
-		w.err = fmt.Errorf("%w: %q has been incremented and reset", ErrOldContext, at)
-	}
-	return false
-}
-
-// withoutCounters subtracts the counters at n from an integer.
-func (n *node) withoutCounters(integer []byte) []byte {
-	counters := &node{entries: slices.DeleteFunc(slices.Clone(n.entries), func(e entry) bool { return !e.isCounter() })}
-	rest, ok := new(big.Int).SetString(string(integer), 10)
-	if !ok || len(counters.entries) == 0 {
-		return integer
-	}
-	return rest.Sub(rest, counters.counterTotal()).Append(nil, 10)
 }
 
 // isArrayAsRead is isAsRead for an array, which a read assembles from a register and the members that follow it.

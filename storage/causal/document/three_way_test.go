@@ -45,7 +45,7 @@ func (s snapshot) fields() map[string]any {
 func (s snapshot) read() *heldRead {
 	read := &heldRead{s.fields(), s.o.Seen()}
 	if !s.lacksHistory {
-		read.seen.Summary = s.o.Summary()
+		read.seen.Summary = Summarize(s.o)
 	}
 	return read
 }
