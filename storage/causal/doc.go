@@ -194,6 +194,6 @@
 // the actor. Bit 5 (format level 11) adds an [InheritedExpiry]: the actor and the counter of its origin, and the time of its
 // renewal. Bit 6 (format level 11) adds an [Origin]: its two dots, and the distance of its timestamp from the sibling's.
 //
-// If a document has a history (format level 11), 0x10 is added to its policy byte, and the records precede the siblings; see
-// history.go.
+// If a document has a history (format level 11), 0x10 is added to its policy byte, and the records precede its context. That and
+// its ops then have a more compact form; see history_codec.go.
 package causal

@@ -1,10 +1,11 @@
 package causal
 
 import (
+	"bytes"
 	"cmp"
-	"encoding/binary"
 	"hash/crc32"
 	"slices"
+	"sync"
 )
 
 // From format level 11, a document has a history: the entries that its latest writes have replaced or removed, as hashes.
@@ -14,8 +15,34 @@ import (
 // The history is bounded, and GC discards it. A put therefore relies on it only if the entries that remain of its client's
 // read, together with those that the history shows to have been replaced since, have the checksum in its context.
 
-// MaxReplaced limits Object.History, which keeps the latest replacements at about 24 bytes each.
+// MaxReplaced limits a History, which keeps the latest replacements at about 10 to 20 bytes each. recordTable relies on this
+// value.
 const MaxReplaced = 128
+
+// History has what the latest writes of a document have replaced. It is immutable, and nil if it has no records. Most writes
+// decode, hash and encode it several times without using it, so it keeps its encoding (history_codec.go).
+type History struct {
+	encoded     []byte
+	written     []Stamp // of each record
+	firstByDate recordTable
+
+	undecoded  []byte // the end of encoded, which has the rest of the records
+	decodeOnce sync.Once
+	records    []ReplacedEntry // use list
+}
+
+// list returns the records, newest first. The caller must not modify them.
+func (h *History) list() []ReplacedEntry {
+	if h == nil {
+		return nil
+	}
+	h.decodeOnce.Do(h.decodeRecords)
+	return h.records
+}
+
+func (h *History) equal(other *History) bool {
+	return h == other || h != nil && other != nil && bytes.Equal(h.encoded, other.encoded)
+}
 
 // ReplacedKind is what a ReplacedEntry stands for. It is a stored format.
 type ReplacedKind uint8
@@ -55,15 +82,23 @@ func compareReplaced(a, b ReplacedEntry) int {
 		cmp.Compare(a.encodedFlags(), b.encodedFlags()))
 }
 
-// joinHistories returns the newest records of both lists, of which only the first has to be a history.
-func joinHistories(a, b []ReplacedEntry) []ReplacedEntry {
-	if len(b) == 0 || slices.Equal(a, b) {
+// joinHistories returns the newest records of both.
+func joinHistories(a, b *History) *History {
+	if a == nil {
+		return b
+	}
+	if b == nil || a.equal(b) {
 		return a
 	}
-	all := slices.Concat(b, a)
+	return a.with(b.list())
+}
+
+// with returns the newest of h's records and the given ones, which may be in any order.
+func (h *History) with(records []ReplacedEntry) *History {
+	all := slices.Concat(records, h.list())
 	slices.SortFunc(all, compareReplaced)
 	all = slices.Compact(all)
-	return all[:min(len(all), MaxReplaced)]
+	return newHistory(all[:min(len(all), MaxReplaced)])
 }
 
 // WithReplaced returns the document o with further records in its history. They must be those of the write that has created o.
@@ -72,7 +107,7 @@ func (o *Object) WithReplaced(records []ReplacedEntry) *Object {
 		return o
 	}
 	next := *o
-	next.History = joinHistories(o.History, records)
+	next.History = o.History.with(records)
 	return &next
 }
 
@@ -92,7 +127,7 @@ func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
 		return nil
 	}
 
-	for _, r := range o.History {
+	for _, r := range o.History.list() {
 		if seen.Covers(r.By) || r.Kind != ReplacedCounter && !seen.Covers(r.Entry) {
 			continue
 		}
@@ -102,7 +137,7 @@ func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
 			isSame := other.Entry == r.Entry && other.Kind == r.Kind && (r.Kind != ReplacedElement || other.Hash == r.Hash)
 			return isSame && seen.Covers(other.By)
 		}
-		if !slices.ContainsFunc(o.History, isSeenReplacement) {
+		if !slices.ContainsFunc(o.History.list(), isSeenReplacement) {
 			records = append(records, r)
 		}
 	}
@@ -168,78 +203,3 @@ func HashPair(a, b uint64) uint64 {
 
 // HashPath returns the ReplacedEntry.Path of a JSON Pointer.
 func HashPath(path []byte) uint32 { return crc32.ChecksumIEEE(path) }
-
-// The flags of an encoded ReplacedEntry, above the two bits of its kind.
-const (
-	replacedKindMask   = 1<<2 - 1
-	replacedIsRemoved  = 1 << 2 // Removed equals Entry
-	replacedHasRemoved = 1 << 3 // Removed is another dot, which follows
-	replacedIsFinal    = 1 << 4
-	minReplacedSize    = 1 + 4 + 8
-)
-
-func (r *ReplacedEntry) encodedFlags() byte {
-	flags := byte(r.Kind)
-	if r.Removed == r.Entry {
-		flags |= replacedIsRemoved
-	} else if r.Removed != (Dot{}) {
-		flags |= replacedHasRemoved
-	}
-	if r.IsFinal {
-		flags |= replacedIsFinal
-	}
-	return flags
-}
-
-// appendHistory encodes each record relative to its predecessor.
-func appendHistory(dst []byte, history []ReplacedEntry) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(history)))
-	var previous ReplacedEntry
-	for _, r := range history {
-		flags := r.encodedFlags()
-		dst = appendDotAfter(append(dst, flags), previous.By.Actor, r.By)
-		dst = binary.AppendUvarint(dst, uint64(previous.At-r.At))
-		dst = appendDotAfter(dst, r.By.Actor, r.Entry)
-		dst = binary.AppendUvarint(dst, uint64(r.At-r.Written))
-		dst = binary.BigEndian.AppendUint64(dst, uint64(r.Path)<<32|uint64(r.Hash))
-		if flags&replacedHasRemoved != 0 {
-			dst = appendDotAfter(dst, r.Entry.Actor, r.Removed)
-		}
-		if r.Kind == ReplacedCounter {
-			dst = binary.AppendVarint(dst, r.Sum)
-		}
-		previous = r
-	}
-	return dst
-}
-
-func (d *decoder) readHistory() []ReplacedEntry {
-	history := make([]ReplacedEntry, d.readCount(minReplacedSize, MaxReplaced))
-	d.Check(len(history) > 0)
-
-	var previous ReplacedEntry
-	for i := range history {
-		flags := d.Byte()
-		r := ReplacedEntry{Kind: ReplacedKind(flags & replacedKindMask), By: d.readDotAfter(previous.By.Actor)}
-		r.At = previous.At - Stamp(d.Uint())
-		r.Entry = d.readDotAfter(r.By.Actor)
-		r.Written = r.At - Stamp(d.Uint())
-		hashes := d.Uint64()
-		r.Path, r.Hash = uint32(hashes>>32), uint32(hashes)
-		if flags&replacedIsRemoved != 0 {
-			r.Removed = r.Entry
-		} else if flags&replacedHasRemoved != 0 {
-			r.Removed = d.readDotAfter(r.Entry.Actor)
-		}
-		if r.Kind == ReplacedCounter {
-			r.Sum = d.readInt()
-		}
-		r.IsFinal = flags&replacedIsFinal != 0
-
-		d.Check(flags == r.encodedFlags())
-		d.Check(i == 0 || compareReplaced(previous, r) < 0)
-		history[i] = r
-		previous = r
-	}
-	return history
-}
