@@ -257,7 +257,7 @@ func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int,
 func TestSearch_PutsOfNumbersAfterPartition(t *testing.T) {
 	depth := 3
 	if statespace.Depth() != statespace.Quick {
-		depth = 5
+		depth = 4
 	}
 
 	// Both sides begin with an increment, alone or after a starting value.

@@ -29,6 +29,12 @@ func TestMerge_PutComparesNumbersWithItsRead(t *testing.T) {
 		"changed to the starting value": {
 			[]string{`{"set":{"n":0}}`, `{"inc":{"n":60}}`, "A read", `A put {"n":100}`, `A put {"n":0}`}, `{"n":0}`,
 		},
+		"changed to the starting value with a fraction": {
+			[]string{`{"set":{"n":2}}`, `{"inc":{"n":1}}`, "A read", `{"drop":["n"]}`, `A put {"n":2.0}`}, `{"n":2.0}`,
+		},
+		"unchanged, but with a fraction": {
+			[]string{`{"inc":{"n":60}}`, "A read", `{"inc":{"n":10}}`, `A put {"n":60.0}`}, `{"n":70}`,
+		},
 		"changed to what remains of its read": {
 			[]string{`{"set":{"n":10}}`, "A read", `{"inc":{"n":50}}`, "B read", `A put {"n":5}`, `B put {"n":50}`}, `{"n":50}`,
 		},
