@@ -170,14 +170,19 @@ const minEscapeAllowance = 1 << 10
 func escapeOverhead(text []byte) int {
 	n := 3 * (bytes.Count(text, []byte("\u2028")) + bytes.Count(text, []byte("\u2029")))
 	for _, b := range text {
-		switch b {
-		case '"', '\\', '\b', '\f', '\n', '\r', '\t':
-			n++
-		default:
-			if b < ' ' {
-				n += 5
-			}
-		}
+		n += int(escapeBytes[b])
 	}
 	return n
 }
+
+// escapeBytes is what JSON escaping adds to each byte. With a switch instead, mispredicted branches took a sixth of the CPU of
+// an export of random text.
+var escapeBytes = func() (added [256]uint8) {
+	for b := range ' ' {
+		added[b] = 5
+	}
+	for _, b := range "\"\\\b\f\n\r\t" {
+		added[b] = 1
+	}
+	return added
+}()
