@@ -14,6 +14,9 @@ const chunkBytes = 64 << 10
 
 // pacedFile is an sstable that a flush or compaction writes sequentially. It buffers writes, so an error may be returned
 // by a later call. That is safe because Pebble syncs an sstable before it uses it.
+//
+// Unlike the WAL, it goes through the page cache. Direct reads and writes would save a third of a compaction's CPU, but the
+// next get of each block would have to read the disk, at more than twice the CPU, even if the store fits in memory.
 type pacedFile struct {
 	vfs.File
 	fs      *ErrorFS
