@@ -76,7 +76,7 @@ func (b *benchmark) runRounds(chosen []system, measure func(sys system, round in
 
 // roundsOf returns the number of rounds in which sys is measured.
 func (b *benchmark) roundsOf(sys system) int {
-	if b.peerRounds == 0 || sys.name == hengeCommand || sys.name == hengeBefore {
+	if b.peerRounds == 0 || sys.name == hengeCommand {
 		return b.rounds
 	}
 	return b.peerRounds
@@ -198,6 +198,8 @@ func (b *benchmark) logf(format string, args ...any) {
 // operation.
 const dominantShare = 0.9
 
+const unsentFailure = "not sent, because all clients were waiting for responses"
+
 func newMeasurement(r loadgen.Result) measurement {
 	times := r.Latencies()
 	p := measurement{Rate: r.Rate(), Failed: r.Failed() + r.Unsent}
@@ -205,7 +207,7 @@ func newMeasurement(r loadgen.Result) measurement {
 	// Report the most frequent failure. If one operation dominates the mix, report its latency alone.
 	maxCount := r.Unsent
 	if r.Unsent > 0 {
-		p.Failure = "not sent, because all clients were waiting for responses"
+		p.Failure = unsentFailure
 	}
 	for _, op := range r.Ops {
 		p.Slowest = max(p.Slowest, float64(op.Latencies.Max())/1e3, float64(op.Failed.Max())/1e3)

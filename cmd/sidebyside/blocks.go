@@ -195,7 +195,7 @@ func measureSlice(ctx context.Context, c *cluster, t target, l loadgen.Load) (sl
 		s.Cores += u.Cores
 	}
 
-	after, err := waitIdle(ctx, pids)
+	after, err := waitIdle(ctx, pids, idleInterval)
 	s.WrittenBytes = after.writtenBytes - before.writtenBytes
 
 	// The usage also covers the warm-up, and so must the number of requests.
@@ -205,20 +205,20 @@ func measureSlice(ctx context.Context, c *cluster, t target, l loadgen.Load) (sl
 	return s, err
 }
 
-// waitIdle waits until the given processes are idle, and returns their usage at the start of the idle interval.
-func waitIdle(ctx context.Context, pids []int) (usage, error) {
+// waitIdle waits until the given processes have been idle for an interval, and returns their usage at its start.
+func waitIdle(ctx context.Context, pids []int, interval time.Duration) (usage, error) {
 	deadline := time.Now().Add(idleTimeout)
 	previous, err := readUsage(pids)
 	for err == nil && time.Now().Before(deadline) {
 		select {
-		case <-time.After(idleInterval):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return previous, context.Cause(ctx)
 		}
 
 		var current usage
 		current, err = readUsage(pids)
-		if current.cpuSeconds-previous.cpuSeconds < maxIdleCores*idleInterval.Seconds() {
+		if current.cpuSeconds-previous.cpuSeconds < maxIdleCores*interval.Seconds() {
 			break
 		}
 		previous = current

@@ -34,35 +34,27 @@ const (
 	minGrace              = time.Minute
 )
 
-// catalogueLoad is an open loop of -catalogue.
-type catalogueLoad struct {
-	group       string // its name in -loads
-	workload    loadgen.Workload
-	utilization float64 // its rate, as a fraction of the capacity
-}
+// The names in -loads.
+const (
+	searchGroup = "search"
+	ttlGroup    = "ttl" // it comes last, because the keys keep their TTL
+)
 
-// ttlGroup is the load in a bucket with a TTL. It comes last, because the keys keep their TTL.
-const ttlGroup = "ttl"
-
-var catalogueLoads = []catalogueLoad{
-	{"third", reads, 1.0 / 3},
-	{"third", mixed, 1.0 / 3},
-	{"two-thirds", reads, 2.0 / 3},
-	{"two-thirds", mixed, 2.0 / 3},
-	{ttlGroup, mixed, 1.0 / 3},
-}
+var catalogueMixes = loadgen.Workloads{reads, mixed}
 
 // validateCatalogue rejects the options that -catalogue cannot follow.
 func (o options) validateCatalogue() error {
-	for _, group := range slices.Concat(o.loadGroups, o.beforeLoadGroups) {
-		if !slices.ContainsFunc(catalogueLoads, func(l catalogueLoad) bool { return l.group == group }) {
-			return fmt.Errorf("unknown load %q: want third, two-thirds or ttl", group)
+	for _, group := range o.loadGroups {
+		if group != searchGroup && group != ttlGroup {
+			return fmt.Errorf("unknown load %q: want search or ttl", group)
 		}
 	}
 
 	switch {
-	case slices.ContainsFunc(o.systems, func(name string) bool { return name != hengeCommand && name != hengeBefore }):
-		return errors.New("-catalogue measures only Henge: leave out -systems, and choose its binaries with -henge and -before")
+	case !slices.Equal(o.systems, []string{hengeCommand}):
+		return errors.New("-catalogue measures only Henge: leave out -systems, and choose its binary with -henge")
+	case o.searchSteps < 1:
+		return fmt.Errorf("-steps %d: want at least 1", o.searchSteps)
 	case o.seconds+2*o.warmUp > maxCatalogueSeconds:
 		return fmt.Errorf("-seconds and twice -warm-up exceed %d together, so the nodes would scan before the middle of a load", maxCatalogueSeconds)
 	}
@@ -71,33 +63,36 @@ func (o options) validateCatalogue() error {
 
 // figure is one result of -catalogue, other than a latency.
 type figure struct {
-	System string  `json:"system"`
-	Name   string  `json:"name"`
-	Value  float64 `json:"value"`
+	Name  string  `json:"name"`
+	Value float64 `json:"value"`
 }
 
-// catalogueRun measures Henge clusters whose data exceeds their memory. Only one of them runs at a time, because the
-// garbage collection of one would otherwise delay the requests of the other.
+// catalogueRun measures a Henge cluster whose data exceeds its memory.
 type catalogueRun struct {
 	*benchmark
-	clusters  []*cluster
+	cluster   *cluster
 	floor     *cluster
 	probe     diskProbe
-	capacity  map[string]float64 // the lowest of all systems, by the name of the workload
+	capacity  map[string]float64 // by the name of the workload
 	figures   []figure
+	searches  []*rateSearch
 	sustained []sustainedLoad
 }
 
-// catalogueProcs is what "henge dev" gives a node. It is set explicitly, because an older baseline would choose one processor.
+// catalogueProcs is what "henge dev" gives a node.
 func catalogueProcs() int { return max(minCatalogueProcs, (runtime.NumCPU()+nodes-1)/nodes) }
 
-// measureCatalogue stores every key in each of the chosen systems, and measures their capacity and latency in turn. It
-// writes the results that it has even after a failure.
-func (b *benchmark) measureCatalogue(ctx context.Context, chosen []system) (err error) {
-	m := &catalogueRun{benchmark: b, capacity: map[string]float64{}}
+// measureCatalogue stores every key, and measures the capacity and the latency. It writes the results that it has even
+// after a failure.
+func (b *benchmark) measureCatalogue(ctx context.Context, sys system) (err error) {
+	m := &catalogueRun{
+		benchmark: b,
+		cluster:   &cluster{sys: sys, dir: b.dir, subdir: "catalogue-" + sys.name, procs: catalogueProcs()},
+		floor:     &cluster{sys: floorSystem(), dir: b.dir, subdir: "catalogue-" + floorName},
+		capacity:  map[string]float64{},
+	}
 	defer func() { err = m.finish(err) }()
 
-	m.floor = &cluster{sys: floorSystem(), dir: b.dir, subdir: "catalogue-" + floorName}
 	if err := m.floor.startOnFreePorts(ctx); err != nil {
 		return err
 	}
@@ -107,117 +102,123 @@ func (b *benchmark) measureCatalogue(ctx context.Context, chosen []system) (err 
 	}
 	defer func() { err = errors.Join(err, m.probe.file.Close()) }()
 
-	for _, sys := range chosen {
-		if err := m.addCluster(ctx, sys); err != nil {
+	if err := m.measureCapacity(ctx); err != nil {
+		return err
+	}
+	if slices.Contains(m.loadGroups, searchGroup) {
+		if err := m.searchRates(ctx); err != nil {
 			return err
 		}
 	}
-
-	for _, load := range catalogueLoads {
-		for _, c := range m.clusters {
-			if err := m.measureOpenLoop(ctx, c, load); err != nil {
-				return err
-			}
-		}
+	if slices.Contains(m.loadGroups, ttlGroup) {
+		return m.measureWithTTL(ctx)
 	}
 	return nil
 }
 
 func (m *catalogueRun) probePath() string { return filepath.Join(m.floor.nodeDir(0), probeFile) }
 
-// addCluster fills a new cluster, measures its capacity, and leaves it stopped.
-func (m *catalogueRun) addCluster(ctx context.Context, sys system) error {
-	c := &cluster{sys: sys, dir: m.dir, subdir: "catalogue-" + sys.name, procs: catalogueProcs()}
-	if err := c.startOnFreePorts(ctx, "--memory-mib", strconv.Itoa(catalogueMemoryMiB)); err != nil {
+// measureCapacity fills the new cluster, runs the closed loops, and leaves the cluster stopped.
+func (m *catalogueRun) measureCapacity(ctx context.Context) error {
+	if err := m.cluster.startOnFreePorts(ctx, "--memory-mib", strconv.Itoa(catalogueMemoryMiB)); err != nil {
 		return err
 	}
-	m.clusters = append(m.clusters, c)
-	if err := errors.Join(m.putEveryKey(ctx, c, "new keys"), c.stop()); err != nil {
+	if err := errors.Join(m.putEveryKey(ctx, "new keys"), m.cluster.stop()); err != nil {
 		return err
 	}
 
 	// The puts of these loads follow a restart, so they leave obsolete actors for garbage collection to consider.
-	return m.runRestarted(ctx, c, func(ctx context.Context) error {
-		for _, w := range []loadgen.Workload{reads, mixed} {
+	return m.runRestarted(ctx, func(ctx context.Context) error {
+		for _, w := range catalogueMixes {
 			l := m.newLoad(w, m.maxClients())
 			l.WarmUp = 0
 			l.Duration = time.Duration(capacityShare * float64(l.Duration))
-			rate, err := m.sustain(ctx, c, l, sustainedLoad{Load: w.Name + ", closed loop"})
-			if err != nil {
+			result := sustainedLoad{Load: w.Name + ", closed loop"}
+			if err := m.sustain(ctx, l, &result); err != nil {
 				return err
 			}
-			if lowest, exists := m.capacity[w.Name]; !exists || rate < lowest {
-				m.capacity[w.Name] = rate
-			}
+			m.capacity[w.Name] = result.Rate
 		}
-		return m.scheduleScan(ctx, c)
+		return m.scheduleScan(ctx)
 	})
 }
 
+// searchRates finds the highest rate of each mix that meets the latency target. The mixes alternate, so that an interrupted
+// run has a result for both.
+func (m *catalogueRun) searchRates(ctx context.Context) error {
+	for _, w := range catalogueMixes {
+		m.searches = append(m.searches, &rateSearch{Workload: w.Name, Capacity: m.capacity[w.Name]})
+	}
+
+	for range m.searchSteps {
+		for i, w := range catalogueMixes {
+			result, err := m.measureOpenLoop(ctx, w, m.searches[i].nextRate())
+			if err != nil {
+				return err
+			}
+			m.searches[i].record(result)
+		}
+	}
+	return nil
+}
+
 // scheduleScan sets the grace period so that, after a restart, the first scan is due in the middle of an open loop.
-func (m *catalogueRun) scheduleScan(ctx context.Context, c *cluster) error {
+func (m *catalogueRun) scheduleScan(ctx context.Context) error {
 	l := m.newLoad(mixed, 1)
 	grace := max(minGrace, firstScanGraceDivisor*(l.WarmUp+l.Duration/2))
-	return withHengeClient(c.config, func(h *client.Client) error {
+	return withHengeClient(m.cluster.config, func(h *client.Client) error {
 		_, err := h.SetSettings(ctx, client.SettingsChange{GraceMillis: new(grace.Milliseconds())})
 		return err
 	})
 }
 
-// runRestarted starts a stopped cluster, calls measure while it keeps the data out of the page cache, and stops the cluster.
-func (m *catalogueRun) runRestarted(ctx context.Context, c *cluster, measure func(context.Context) error) error {
-	if err := c.start(ctx); err != nil {
+// runRestarted starts the stopped cluster, calls measure while it keeps the data out of the page cache, and stops the cluster.
+func (m *catalogueRun) runRestarted(ctx context.Context, measure func(context.Context) error) error {
+	if err := m.cluster.start(ctx); err != nil {
 		return err
 	}
-	return errors.Join(m.withoutPageCache(ctx, c, measure), c.stop())
+	return errors.Join(m.withoutPageCache(ctx, measure), m.cluster.stop())
 }
 
-// measureOpenLoop measures the floor under a load, and then the restarted cluster, unless the flags leave that load out.
-func (m *catalogueRun) measureOpenLoop(ctx context.Context, c *cluster, load catalogueLoad) (err error) {
-	groups := m.loadGroups
-	if c.sys.name == hengeBefore {
-		groups = m.beforeLoadGroups
-	}
-	if !slices.Contains(groups, load.group) {
-		return nil
-	}
-
-	l := m.newLoad(load.workload, spareClients*m.maxClients())
-	l.Rate = m.capacity[load.workload.Name] * load.utilization
-	result := sustainedLoad{Load: fmt.Sprintf("%s at %s/s", load.workload.Name, formatFigure(l.Rate))}
-	if load.group == ttlGroup {
-		result.Load += ", with a TTL"
-		if err := m.overwriteWithTTL(ctx, c); err != nil {
-			return err
-		}
-	}
-
+// measureOpenLoop measures the floor under a load, and then the restarted cluster.
+func (m *catalogueRun) measureOpenLoop(ctx context.Context, w loadgen.Workload, rate float64) (result sustainedLoad, err error) {
+	l := m.newLoad(w, spareClients*m.maxClients())
+	l.Rate = rate
+	result.Load = fmt.Sprintf("%s at %s/s", w.Name, formatFigure(rate))
 	result.Floor, err = m.measureFloor(ctx, l)
 	if err != nil {
-		return err
+		return result, err
 	}
 
 	// The start is part of the warm-up, so that no node's scan is due before the middle of the load.
 	warmUpEnd := time.Now().Add(l.WarmUp)
-	return m.runRestarted(ctx, c, func(ctx context.Context) error {
+	err = m.runRestarted(ctx, func(ctx context.Context) error {
 		l.WarmUp = max(time.Until(warmUpEnd), 0)
-		_, err := m.sustain(ctx, c, l, result)
-		return err
+		return m.sustain(ctx, l, &result)
 	})
+	return result, err
 }
 
-// overwriteWithTTL gives the bucket a TTL that outlasts the run, and overwrites every key.
-func (m *catalogueRun) overwriteWithTTL(ctx context.Context, c *cluster) error {
-	return m.runRestarted(ctx, c, func(ctx context.Context) error {
-		err := withHengeClient(c.config, func(h *client.Client) error {
+// measureWithTTL gives the bucket a TTL that outlasts the run, overwrites every key, and repeats the first load of a search.
+func (m *catalogueRun) measureWithTTL(ctx context.Context) error {
+	err := m.runRestarted(ctx, func(ctx context.Context) error {
+		err := withHengeClient(m.cluster.config, func(h *client.Client) error {
 			_, err := h.SetBucket(ctx, bucketName, client.BucketChange{TTL: new("24h")})
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return m.putEveryKey(ctx, c, "overwrites")
+		return m.putEveryKey(ctx, "overwrites")
 	})
+	if err != nil {
+		return err
+	}
+
+	w := mixed
+	w.Name += " with a TTL"
+	_, err = m.measureOpenLoop(ctx, w, firstUtilization*m.capacity[mixed.Name])
+	return err
 }
 
 // floorShare is the duration of a load on the floor, as a fraction of that on a cluster.
@@ -235,7 +236,7 @@ func (m *catalogueRun) measureFloor(ctx context.Context, l loadgen.Load) (latenc
 // finish stops the floor and writes the report. It keeps the nodes' data after a failure, which it returns.
 func (m *catalogueRun) finish(failure error) error {
 	err := errors.Join(failure, m.writeReport(), m.floor.stop())
-	for _, c := range append(m.clusters, m.floor) {
+	for _, c := range []*cluster{m.cluster, m.floor} {
 		for i := 0; i < nodes && failure == nil; i++ {
 			err = errors.Join(err, os.RemoveAll(c.nodeDir(i)))
 		}
@@ -247,50 +248,50 @@ func (m *catalogueRun) finish(failure error) error {
 	return err
 }
 
-func (m *catalogueRun) record(c *cluster, name string, value float64) {
-	m.figures = append(m.figures, figure{c.sys.accessPaths[0].name, name, value})
-	m.logf("%s, %s: %s", c.sys.name, name, formatFigure(value))
+func (m *catalogueRun) record(name string, value float64) {
+	m.figures = append(m.figures, figure{name, value})
+	m.logf("%s: %s", name, formatFigure(value))
 }
 
 // runPhase runs a load, waits for its compactions, and records its rate, its failures and the nodes' memory.
-func (m *catalogueRun) runPhase(ctx context.Context, c *cluster, phase string, l loadgen.Load) (slice, error) {
-	t, err := c.sys.accessPaths[0].open(ctx, c.config)
+func (m *catalogueRun) runPhase(ctx context.Context, phase string, l loadgen.Load) (slice, error) {
+	t, err := m.cluster.sys.accessPaths[0].open(ctx, m.cluster.config)
 	if err != nil {
 		return slice{}, err
 	}
 
 	// Each phase gets its own seed, or it would find the previous one's keys in the caches.
 	l.Seed += uint64(len(m.figures))
-	s, err := measureSlice(ctx, c, t, l)
+	s, err := measureSlice(ctx, m.cluster, t, l)
 	switch err := errors.Join(err, t.Close()); {
 	case err != nil:
-		return s, fmt.Errorf("%s, %s: %w", c.sys.name, phase, err)
+		return s, fmt.Errorf("%s: %w", phase, err)
 	case s.Unmeasured != "":
-		return s, fmt.Errorf("%s, %s: cannot measure the nodes: %s", c.sys.name, phase, s.Unmeasured)
+		return s, fmt.Errorf("%s: cannot measure the nodes: %s", phase, s.Unmeasured)
 	case s.Rate == 0:
-		return s, fmt.Errorf("%s, %s: no request succeeded: %s", c.sys.name, phase, s.Failure)
+		return s, fmt.Errorf("%s: no request succeeded: %s", phase, s.Failure)
 	}
 
-	m.record(c, phase+": requests per second", s.Rate)
-	m.record(c, phase+": failed requests", float64(s.Failed))
-	m.record(c, phase+": peak resident MiB of a node", float64(s.PeakMemory)/(1<<20))
+	m.record(phase+": requests per second", s.Rate)
+	m.record(phase+": failed requests", float64(s.Failed))
+	m.record(phase+": peak resident MiB of a node", float64(s.PeakMemory)/(1<<20))
 	return s, nil
 }
 
 // putEveryKey puts each key once, and records the bytes written and the disk space, including those of the WAL and of the
 // compactions that follow.
-func (m *catalogueRun) putEveryKey(ctx context.Context, c *cluster, phase string) error {
+func (m *catalogueRun) putEveryKey(ctx context.Context, phase string) error {
 	l := m.newLoad(loadgen.Workload{Name: phase, Choice: loadgen.Uniform}, m.maxClients())
 	l.Workload.Shares[loadgen.Insert] = 100
 	l.WarmUp = 0
 	l.Duration = 0 // until all keys are stored
-	s, err := m.runPhase(ctx, c, phase, l)
+	s, err := m.runPhase(ctx, phase, l)
 	if err != nil {
 		return err
 	}
 
 	var diskBytes int64
-	err = c.walkData(func(f *os.File) error {
+	err = m.cluster.walkData(func(f *os.File) error {
 		info, err := f.Stat()
 		if err == nil {
 			diskBytes += info.Size()
@@ -299,8 +300,8 @@ func (m *catalogueRun) putEveryKey(ctx context.Context, c *cluster, phase string
 	})
 
 	storedBytes := nodes * float64(m.keys) * float64(m.size)
-	m.record(c, phase+": bytes written per byte put, on each node", float64(s.WrittenBytes)/storedBytes)
-	m.record(c, phase+": bytes on disk per byte stored, on each node", float64(diskBytes)/storedBytes)
+	m.record(phase+": bytes written per byte put, on each node", float64(s.WrittenBytes)/storedBytes)
+	m.record(phase+": bytes on disk per byte stored, on each node", float64(diskBytes)/storedBytes)
 	return err
 }
 

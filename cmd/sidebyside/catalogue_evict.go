@@ -19,9 +19,9 @@ const (
 	evictionSteps = 100
 )
 
-// withoutPageCache calls measure while it keeps evicting a cluster's sstables and the probe's file from the page cache.
+// withoutPageCache calls measure while it keeps evicting the cluster's sstables and the probe's file from the page cache.
 // Otherwise the kernel would hold all data in the machine's spare memory.
-func (m *catalogueRun) withoutPageCache(ctx context.Context, c *cluster, measure func(context.Context) error) error {
+func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(context.Context) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	evicting, stopEvicting := context.WithCancel(ctx)
 	group.Go(func() error {
@@ -30,7 +30,7 @@ func (m *catalogueRun) withoutPageCache(ctx context.Context, c *cluster, measure
 	})
 	group.Go(func() error {
 		for evicting.Err() == nil {
-			tables, err := c.listTables()
+			tables, err := m.cluster.listTables()
 			if err := errors.Join(err, evictSpread(append(tables, m.probePath()), evictFile)); err != nil {
 				return err
 			}

@@ -31,35 +31,37 @@ func TestCatalogue_KeysFollowMultiple(t *testing.T) {
 	}
 }
 
-// A small catalogue yields the figures of every phase for both versions, and the intervals of every load. On a busy machine
+// A small catalogue yields the figures of every phase, and the intervals of every load. On a busy machine
 // the loads are void, and are published all the same.
 func TestCatalogue_ReportsEveryPhase(t *testing.T) {
 	must.SkipUnlessLong(t)
-	binary := hengeBinary(t)
-	results := runCatalogue(t, "-seconds", "2", "-warm-up", "0", "-henge", binary, "-before", binary, "-before-loads", "ttl")
+	results := runCatalogue(t, "-seconds", "2", "-warm-up", "0", "-steps", "2", "-henge", hengeBinary(t))
 	figures := make(map[string]float64)
 	for _, f := range results.Figures {
-		figures[f.System+", "+f.Name] = f.Value
+		figures[f.Name] = f.Value
 	}
 
 	// The bytes written are not checked, because the kernel does not count them on tmpfs.
-	for _, system := range []string{"Henge", "Henge before"} {
-		for name, least := range map[string]float64{
-			"new keys: requests per second":                           0,
-			"95 % reads, closed loop: requests per second":            0,
-			"50/50, closed loop: requests per second":                 0,
-			"overwrites: bytes on disk per byte stored, on each node": 1,
-			"overwrites: peak resident MiB of a node":                 10,
-		} {
-			if got := figures[system+", "+name]; got <= least {
-				t.Errorf("%s, %s is %g, want more than %g", system, name, got, least)
-			}
+	for name, least := range map[string]float64{
+		"new keys: requests per second":                           0,
+		"95 % reads, closed loop: requests per second":            0,
+		"50/50, closed loop: requests per second":                 0,
+		"overwrites: bytes on disk per byte stored, on each node": 1,
+		"overwrites: peak resident MiB of a node":                 10,
+	} {
+		if got := figures[name]; got <= least {
+			t.Errorf("%s is %g, want more than %g", name, got, least)
 		}
 	}
 
-	// Each version has two closed loops. This one has five open loops, and the baseline one.
-	if len(results.Loads) != 10 {
-		t.Fatalf("%d loads, want 10", len(results.Loads))
+	// Each mix has a closed loop and two steps, and the last load has a TTL.
+	if len(results.Loads) != 7 || len(results.Searches) != 2 {
+		t.Fatalf("%d loads and %d searches, want 7 and 2", len(results.Loads), len(results.Searches))
+	}
+	for i, s := range results.Searches {
+		if last := results.Loads[4+i].OfferedRate; last == 0 || last != s.Met.Rate && last != s.Missed.Rate {
+			t.Errorf("%s: the search ended between %g and %g, want its last load of %g on one side", s.Workload, s.Met.Rate, s.Missed.Rate, last)
+		}
 	}
 	for _, load := range results.Loads {
 		checkIntervals(t, load)
@@ -83,8 +85,9 @@ func TestCatalogue_ScanIsDueInTheMiddle(t *testing.T) {
 }
 
 type catalogueResults struct {
-	Figures []figure
-	Loads   []sustainedLoad
+	Searches []rateSearch
+	Figures  []figure
+	Loads    []sustainedLoad
 }
 
 // runCatalogue measures 200 keys with the given further flags. It checks that the run fails only if a load is void.
@@ -105,10 +108,10 @@ func runCatalogue(t *testing.T, flags ...string) (results catalogueResults) {
 
 func TestCatalogue_RejectsFlags(t *testing.T) {
 	for line, want := range map[string]string{
-		"-catalogue -loads half":        `unknown load "half"`,
-		"-catalogue -before-loads half": `unknown load "half"`,
-		"-catalogue -seconds 900":       "would scan before the middle",
-		"-catalogue -systems etcd":      "measures only Henge",
+		"-catalogue -loads half":   `unknown load "half"`,
+		"-catalogue -steps 0":      "-steps",
+		"-catalogue -seconds 900":  "would scan before the middle",
+		"-catalogue -systems etcd": "measures only Henge",
 	} {
 		if _, err := parseFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", line, err, want)
@@ -172,6 +175,14 @@ func TestCatalogue_VoidLoad(t *testing.T) {
 		if got := (sustainedLoad{Intervals: []interval{{}, {}, tc.last}}).isVoid(); got != tc.want {
 			t.Errorf("%s: void is %v, want %v", name, got, tc.want)
 		}
+	}
+}
+
+func TestCatalogue_IdleShareCoversAllCores(t *testing.T) {
+	before := unusedCPU{idle: 100, at: time.Unix(1000, 0), cores: 4}
+	after := unusedCPU{idle: 110, at: time.Unix(1010, 0), cores: 4}
+	if got := after.idleShareSince(before); got != 0.25 {
+		t.Errorf("one idle core of four is a share of %g, want 0.25", got)
 	}
 }
 

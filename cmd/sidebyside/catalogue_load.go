@@ -28,6 +28,8 @@ const (
 	// compaction, so only its mean shows a trend.
 	backlogSamples = 12
 	backlogMetric  = "henge_store_compaction_debt_bytes"
+	// compactionsMetric shows whether a load was long enough to include compactions.
+	compactionsMetric = "henge_store_compactions_total"
 	// collectorMetric counts the bytes that garbage collection has paid for, which shows whether a load has covered a scan.
 	collectorMetric = `henge_governor_bytes_total{class="reaping"}`
 
@@ -45,10 +47,12 @@ const (
 // errVoidLoad means that some results of -catalogue are only an indication.
 var errVoidLoad = errors.New("the host or other programs took too much CPU during a load, which the report marks as void; repeat the run on a quieter machine")
 
-// sustainedLoad is the result of one uninterrupted load on one system.
+// sustainedLoad is the result of one uninterrupted load.
 type sustainedLoad struct {
-	System       string     `json:"system"`
 	Load         string     `json:"load"`
+	OfferedRate  float64    `json:"offered_per_second,omitempty"` // 0 in a closed loop
+	Rate         float64    `json:"per_second"`
+	Seconds      float64    `json:"seconds"`
 	Latencies    latencies  `json:"latencies"`
 	Floor        latencies  `json:"floor,omitempty"` // of the same open loop without a store
 	StartBacklog float64    `json:"backlog_bytes_at_start"`
@@ -66,6 +70,8 @@ type interval struct {
 	Probe          latencies `json:"probe"`
 	Backlog        float64   `json:"mean_backlog_bytes"` // the compaction debt of a node
 	CollectorBytes float64   `json:"collector_bytes"`    // a node's collectorMetric since its start
+	Compactions    float64   `json:"compactions"`        // that a node finished
+	IdleShare      float64   `json:"idle_share"`         // of all cores, including their waits for I/O
 	StolenCores    float64   `json:"stolen_cores"`       // taken by the host of a virtual machine
 	ForeignCores   float64   `json:"foreign_cores"`      // used by other programs
 }
@@ -76,10 +82,18 @@ func (s sustainedLoad) isVoid() bool {
 	return slices.ContainsFunc(s.Intervals, func(i interval) bool { return i.StolenCores > maxStolenCores || i.ForeignCores > maxForeignCores })
 }
 
-// sustain runs a load while it probes the disk and watches the nodes and the machine. It completes and records the result,
-// and returns the rate of requests.
-func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, result sustainedLoad) (float64, error) {
-	result.System = c.sys.accessPaths[0].name
+// idleShare returns the share of the cores' time in which they were idle.
+func (s sustainedLoad) idleShare() (mean float64) {
+	for _, i := range s.Intervals {
+		mean += i.IdleShare / float64(len(s.Intervals))
+	}
+	return mean
+}
+
+// sustain runs a load while it probes the disk and watches the nodes and the machine. It completes and records the result.
+func (m *catalogueRun) sustain(ctx context.Context, l loadgen.Load, result *sustainedLoad) error {
+	result.OfferedRate = l.Rate
+	result.Seconds = l.Duration.Seconds()
 	probeLoad := m.newLoad(mixed, spareClients)
 	probeLoad.Rate = diskProbeRate
 	probeLoad.WarmUp = l.WarmUp
@@ -90,26 +104,27 @@ func (m *catalogueRun) sustain(ctx context.Context, c *cluster, l loadgen.Load, 
 	var measured slice
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		measured, err = m.runPhase(ctx, c, result.Load, l)
+		measured, err = m.runPhase(ctx, result.Load, l)
 		return err
 	})
 	group.Go(func() error {
 		_, err := loadgen.Run(ctx, m.probe, probeLoad)
 		return err
 	})
-	group.Go(func() error { return m.watchLoad(ctx, c, l, &result) })
+	group.Go(func() error { return m.watchLoad(ctx, l, result) })
 	if err := group.Wait(); err != nil {
-		return 0, err
+		return err
 	}
 
+	result.Rate = measured.Rate
 	result.Latencies = measured.Latencies
 	for i := range result.Intervals {
 		result.Intervals[i].Requests = requests[i]
 		result.Intervals[i].Probe = probes[i]
 	}
-	m.sustained = append(m.sustained, result)
+	m.sustained = append(m.sustained, *result)
 	m.logf("%s", result)
-	return measured.Rate, nil
+	return nil
 }
 
 // observeIntervals makes a load record its latencies by interval. The result must not be read before the load has ended.
@@ -134,7 +149,8 @@ func observeIntervals(l *loadgen.Load) []latencies {
 }
 
 // watchLoad samples the backlog and the machine's CPU while a load lasts, and adds its intervals to the result.
-func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load, result *sustainedLoad) (err error) {
+func (m *catalogueRun) watchLoad(ctx context.Context, l loadgen.Load, result *sustainedLoad) (err error) {
+	c := m.cluster
 	ours := slices.Concat([]int{os.Getpid()}, c.nodePIDs(), m.floor.nodePIDs())
 	began := time.Now().Add(l.WarmUp)
 	length := l.Duration / intervalsPerLoad
@@ -142,9 +158,10 @@ func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load
 		return err
 	}
 
-	before, cpuErr := readLostCPU(ours)
+	before, cpuErr := readUnusedCPU(ours)
+	compactedBefore, compactionsErr := readMeanMetric(ctx, c.config, compactionsMetric)
 	result.StartBacklog, err = readMeanMetric(ctx, c.config, backlogMetric)
-	if err := errors.Join(err, cpuErr); err != nil {
+	if err := errors.Join(err, cpuErr, compactionsErr); err != nil {
 		return err
 	}
 
@@ -163,15 +180,19 @@ func (m *catalogueRun) watchLoad(ctx context.Context, c *cluster, l loadgen.Load
 			current.Backlog += result.EndBacklog / backlogSamples
 		}
 
-		after, cpuErr := readLostCPU(ours)
+		after, cpuErr := readUnusedCPU(ours)
+		compacted, compactionsErr := readMeanMetric(ctx, c.config, compactionsMetric)
 		current.CollectorBytes, err = readMeanMetric(ctx, c.config, collectorMetric)
-		if err := errors.Join(err, cpuErr); err != nil {
+		if err := errors.Join(err, cpuErr, compactionsErr); err != nil {
 			return err
 		}
+		current.Compactions = compacted - compactedBefore
+		current.IdleShare = after.idleShareSince(before)
 		current.StolenCores = (after.stolen - before.stolen) / length.Seconds()
 		current.ForeignCores = (after.foreign - before.foreign) / length.Seconds()
 		result.Intervals = append(result.Intervals, current)
 		before = after
+		compactedBefore = compacted
 	}
 	return nil
 }
@@ -194,32 +215,43 @@ func readMeanMetric(ctx context.Context, s nodeConfig, name string) (mean float6
 	return mean, nil
 }
 
-// lostCPU has counters of the CPU seconds that the benchmark could not use.
-type lostCPU struct{ stolen, foreign float64 }
+// unusedCPU has counters of the CPU seconds that the benchmark did not use.
+type unusedCPU struct {
+	idle, stolen, foreign float64
+	at                    time.Time
+	cores                 int
+}
 
-// readLostCPU reads the steal time, and the CPU time of all programs other than the given processes. Unlike readForeignCPU,
-// it leaves out the kernel's threads, which work for the nodes during a load.
-func readLostCPU(ours []int) (lostCPU, error) {
+// idleShareSince divides by the elapsed time, and not by the sum of the kernel's counters, for the reason that readForeignCPU
+// gives.
+func (u unusedCPU) idleShareSince(before unusedCPU) float64 {
+	return (u.idle - before.idle) / (u.at.Sub(before.at).Seconds() * float64(u.cores))
+}
+
+// readUnusedCPU reads the idle time, the steal time, and the CPU time of all programs other than the given processes. Unlike
+// readForeignCPU, it leaves out the kernel's threads, which work for the nodes during a load.
+func readUnusedCPU(ours []int) (unusedCPU, error) {
 	const (
 		kernelThreadFlag = 0x200000 // PF_KTHREAD
 		ticksPerSecond   = 100      // USER_HZ
 	)
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
-		return lostCPU{}, err
+		return unusedCPU{}, err
 	}
 	machine, statErr := fs.Stat()
-	processes, err := fs.AllProcs()
+	total := machine.CPUTotal
+	unused := unusedCPU{idle: total.Idle + total.Iowait, stolen: total.Steal, at: time.Now(), cores: len(machine.CPU)}
 
-	lost := lostCPU{stolen: machine.CPUTotal.Steal}
+	processes, err := fs.AllProcs()
 	for _, p := range processes {
 		// A process may have exited meanwhile. Its time then moves to its parent, as that of a child.
 		stat, err := p.Stat()
 		if err == nil && stat.Flags&kernelThreadFlag == 0 && !slices.Contains(ours, p.PID) {
-			lost.foreign += stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/ticksPerSecond
+			unused.foreign += stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/ticksPerSecond
 		}
 	}
-	return lost, errors.Join(statErr, err)
+	return unused, errors.Join(statErr, err)
 }
 
 // diskProbe is a target whose get reads a random part of a file, and whose put overwrites the start of the file and calls

@@ -4,32 +4,54 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
-// writeReport writes the figures, and the latencies of every load and of each of its intervals.
+// writeReport writes the results of the searches, the figures, and the latencies of every load and of each of its intervals.
 func (m *catalogueRun) writeReport() error {
 	setup := fmt.Sprintf("Three nodes with --memory-mib %d and GOMAXPROCS=%d, and the load generator, on one machine with %s, %d uniformly chosen keys, "+
-		"values of %d bytes. Closed loops have %d clients. An open loop begins %g s after a restart, and the nodes' first scan is due in its middle. "+
-		"Its latency counts from the time that a request was due.",
-		catalogueMemoryMiB, catalogueProcs(), describeMachine(), m.keys, m.size, m.maxClients(), m.warmUp)
-	raw, err := json.Marshal(map[string]any{"conditions": setup, "figures": m.figures, "loads": m.sustained})
+		"values of %d bytes. Closed loops have %d clients, and last %.4g s. An open loop begins %g s after a restart and lasts %g s, "+
+		"and the nodes' first scan is due in its middle. Its latency counts from the time that a request was due. The target is a p99 below %d ms.",
+		catalogueMemoryMiB, catalogueProcs(), describeMachine(), m.keys, m.size, m.maxClients(), capacityShare*m.seconds, m.warmUp, m.seconds, targetMicros/1000)
+	raw, err := json.Marshal(map[string]any{"conditions": setup, "searches": m.searches, "figures": m.figures, "loads": m.sustained})
 
-	sections := []string{
-		setup + "\n",
-		formatTable([]string{"system", "figure", "value"}, m.figures, func(f figure) []string { return []string{f.System, f.Name, formatFigure(f.Value)} }),
+	sections := []string{setup + "\n"}
+	if rows := slices.Concat(mapSlices(m.searches, (*rateSearch).rows)...); len(rows) > 0 {
+		sections = append(sections, formatTable(searchHeading, rows, func(cells []string) []string { return cells }))
 	}
+	sections = append(sections,
+		formatTable(loadHeading, m.sustained, sustainedLoad.cells),
+		formatTable([]string{"figure", "value"}, m.figures, func(f figure) []string { return []string{f.Name, formatFigure(f.Value)} }),
+	)
 	for _, s := range m.sustained {
 		sections = append(sections, s.String()+"\n", formatTable(intervalHeading, s.Intervals, interval.cells))
 	}
 	return errors.Join(err, m.writeFiles(strings.Join(sections, "\n"), map[string][]byte{"catalogue.json": raw}, "catalogue.md"))
 }
 
+var loadHeading = []string{"load", "seconds", "requests per second", "p99 of gets ms", "p99 of puts ms", "idle % of the cores", "compactions of a node"}
+
+func (s sustainedLoad) cells() []string {
+	name := s.Load
+	if s.isVoid() {
+		name += " (void)"
+	}
+	var compactions float64
+	for _, i := range s.Intervals {
+		compactions += i.Compactions
+	}
+	return []string{
+		name, fmt.Sprintf("%.4g", s.Seconds), formatFigure(s.Rate), s.Latencies.formatP99(loadgen.Get), s.Latencies.formatP99(loadgen.Put),
+		fmt.Sprintf("%.0f", 100*s.idleShare()), fmt.Sprintf("%.0f", compactions),
+	}
+}
+
 func (s sustainedLoad) String() string {
-	text := fmt.Sprintf("%s, %s: p99 %s; backlog of %.0f MiB at the start and %.0f at the end.", s.System, s.Load,
-		s.Latencies, s.StartBacklog/(1<<20), s.EndBacklog/(1<<20))
+	text := fmt.Sprintf("%s: p99 %s; cores %.0f%% idle; backlog of %.0f MiB at the start and %.0f at the end.", s.Load,
+		s.Latencies, 100*s.idleShare(), s.StartBacklog/(1<<20), s.EndBacklog/(1<<20))
 	if s.Floor != nil {
 		half := len(s.Intervals) / 2
 		text += fmt.Sprintf(" Before the scan: p99 %s. From the scan on: p99 %s. Floor: p99 %s.",
@@ -63,13 +85,14 @@ func (l latencies) formatP99(op loadgen.Op) string {
 
 var intervalHeading = []string{
 	"until s", "p99 of gets ms", "p99 of puts ms", "mean backlog MiB", "garbage collection MiB", "probe's p99 of reads ms", "probe's p99 of fsyncs ms",
-	"stolen cores", "foreign cores",
+	"compactions", "idle %", "stolen cores", "foreign cores",
 }
 
 func (i interval) cells() []string {
 	return []string{
 		fmt.Sprintf("%g", i.EndSeconds), i.Requests.formatP99(loadgen.Get), i.Requests.formatP99(loadgen.Put),
 		fmt.Sprintf("%.0f", i.Backlog/(1<<20)), fmt.Sprintf("%.0f", i.CollectorBytes/(1<<20)),
-		i.Probe.formatP99(loadgen.Get), i.Probe.formatP99(loadgen.Put), fmt.Sprintf("%.3f", i.StolenCores), fmt.Sprintf("%.3f", i.ForeignCores),
+		i.Probe.formatP99(loadgen.Get), i.Probe.formatP99(loadgen.Put),
+		fmt.Sprintf("%.0f", i.Compactions), fmt.Sprintf("%.0f", 100*i.IdleShare), fmt.Sprintf("%.3f", i.StolenCores), fmt.Sprintf("%.3f", i.ForeignCores),
 	}
 }

@@ -4,7 +4,7 @@
 //
 // With -latency, it instead measures latency at fixed request rates, and with -growth, how the systems scale with the
 // number of keys. -goodput measures overload, -catalogue a cluster with more data than memory, and -embedded a single
-// node beside bbolt, Badger and Pebble.
+// node beside bbolt, Badger and Pebble. -before compares two versions of Henge.
 //
 // Each node is a separate process that runs this program with a hidden argument. That process either embeds the system
 // as a library or starts its binary.

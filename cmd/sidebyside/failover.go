@@ -31,7 +31,7 @@ const (
 // measureFailovers freezes a node, and kills one after the cluster has recovered.
 func (b *benchmark) measureFailovers(ctx context.Context, c *cluster, round int) error {
 	for _, fault := range []string{nodeFrozen, nodeKilled} {
-		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
+		if _, err := waitIdle(ctx, c.nodePIDs(), idleInterval); err != nil {
 			return err
 		}
 		if err := b.measureFailover(ctx, c, fault, round); err != nil {

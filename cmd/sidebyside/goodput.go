@@ -26,7 +26,7 @@ func (b *benchmark) measureGoodput(ctx context.Context, c *cluster, round int) e
 	capacity := b.measuredRate(path.name, puts, b.maxClients(), round)
 
 	for _, factor := range loadFactors {
-		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
+		if _, err := waitIdle(ctx, c.nodePIDs(), idleInterval); err != nil {
 			return err
 		}
 		t, err := path.open(ctx, c.config)

@@ -372,7 +372,7 @@ const manyPartitions = 4096
 // measureIdle measures the idle CPU use of sys. Henge is also measured with manyPartitions.
 func (b *benchmark) measureIdle(ctx context.Context, sys system) error {
 	err := b.measureIdleCluster(ctx, sys, sys.accessPaths[0].name)
-	if err == nil && (sys.name == hengeCommand || sys.name == hengeBefore) {
+	if err == nil && sys.name == hengeCommand {
 		err = b.measureIdleCluster(ctx, sys, fmt.Sprintf("%s, %s partitions", sys.accessPaths[0].name, formatThousands(manyPartitions)), "--partitions", fmt.Sprint(manyPartitions))
 	}
 	return err

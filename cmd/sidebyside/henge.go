@@ -26,6 +26,13 @@ const (
 	hengeHTTP = "http"
 )
 
+// The names of hengeCommand, hengeBefore and hengeControl in the results.
+const (
+	hengeTitle   = "Henge"
+	beforeTitle  = "Henge before"
+	controlTitle = "Henge before, control"
+)
+
 func hengeSystem(command, title string) system {
 	const guarantee = "a put is on disk on two of three nodes, also while one node is down"
 	return system{

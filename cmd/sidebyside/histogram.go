@@ -98,17 +98,22 @@ const bootstrapSamples = 1000
 // bootstrap applies statistic to the pooled histograms, and finds its interval by resampling whole histograms. Resampling
 // single requests would give far too narrow an interval, because one stall delays many consecutive requests.
 func bootstrap(all []histogram, statistic func(histogram) float64) estimate {
+	return resample(all, func(sample []histogram) float64 { return statistic(pool(sample)) })
+}
+
+// resample returns a statistic of all, with its bootstrap interval. statistic may reorder its argument.
+func resample[T any](all []T, statistic func([]T) float64) estimate {
 	random := rand.New(rand.NewPCG(1, 1))
 	values := make([]float64, bootstrapSamples)
-	sample := make([]histogram, len(all))
+	sample := make([]T, len(all))
 	for i := range values {
 		for j := range sample {
 			sample[j] = all[random.IntN(len(all))]
 		}
-		values[i] = statistic(pool(sample))
+		values[i] = statistic(sample)
 	}
 
 	slices.Sort(values)
 	const tail = bootstrapSamples / 40 // 2.5% on each side
-	return estimate{Value: statistic(pool(all)), Low: values[tail], High: values[bootstrapSamples-1-tail]}
+	return estimate{Value: statistic(all), Low: values[tail], High: values[bootstrapSamples-1-tail]}
 }

@@ -74,7 +74,7 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 		if err := b.warmCaches(ctx, c); err != nil {
 			return fmt.Errorf("warm the caches of %s: %w", sys.name, err)
 		}
-		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
+		if _, err := waitIdle(ctx, c.nodePIDs(), idleInterval); err != nil {
 			return err
 		}
 	}

@@ -11,10 +11,10 @@ import (
 )
 
 func TestRounds_AlternateAndLimitPeers(t *testing.T) {
-	b := benchmark{rounds: 3, peerRounds: 1}
+	b := benchmark{rounds: 3, peerRounds: 2}
 	var order []string
-	err := b.runRounds([]system{{name: hengeCommand}, {name: hengeBefore}, {name: "etcd"}}, func(sys system, _ int) error { order = append(order, sys.name); return nil })
-	if want := strings.Fields("henge before etcd before henge henge before"); err != nil || !slices.Equal(order, want) {
+	err := b.runRounds([]system{{name: hengeCommand}, {name: "nats"}, {name: "etcd"}}, func(sys system, _ int) error { order = append(order, sys.name); return nil })
+	if want := strings.Fields("henge nats etcd nats etcd henge henge"); err != nil || !slices.Equal(order, want) {
 		t.Errorf("order %v, %v; want %v", order, err, want)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -62,7 +61,10 @@ type options struct {
 	henge       string
 	before      string
 
-	loadGroups, beforeLoadGroups []string // the open loops of -catalogue, for this version and for the baseline
+	loadGroups    []string   // the open loops of -catalogue
+	searchSteps   int        // the loads of each search of -catalogue
+	cases         []string   // the loads of -before
+	comparedRates []openLoop // the loads of its case "latency"
 }
 
 // latencyDefaults replace the defaults of other flags when -latency is set. README.md gives the reasons.
@@ -86,7 +88,8 @@ func (o *options) defineFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.dir, "dir", "", "directory for data and logs; -latency reuses the keys that it stored there (default: a temporary directory, removed at the end)")
 	flags.StringVar(&o.out, "out", "results", "directory for tables, charts and raw results")
 	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
-	flags.StringVar(&o.before, "before", "", "henge binary of another version, to measure as a baseline")
+	flags.StringVar(&o.before, "before", "", "compare with this henge binary of another version instead, with the defaults "+strings.Join(comparisonDefaults, " "))
+	flags.IntVar(&o.searchSteps, "steps", 4, "with -catalogue, the number of open loops of each mix in the search for the highest rate")
 }
 
 func parseFlags(args []string) (o options, err error) {
@@ -101,10 +104,10 @@ func parseFlags(args []string) (o options, err error) {
 	o.defineFlags(flags)
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
 	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
-	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
+	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency and of -cases latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	multiple := flags.Float64("multiple", 5, "with -catalogue and without -keys, the size of a node's data as a multiple of its memory")
-	loadGroups := flags.String("loads", "third,two-thirds,ttl", "comma-separated open loops of -catalogue: at a third of the capacity, at two thirds, and in a bucket with a TTL")
-	beforeLoadGroups := flags.String("before-loads", "", "the same for the version of -before (default: as -loads)")
+	loadGroups := flags.String("loads", "search,ttl", "comma-separated open loops of -catalogue: the search for the highest rate, and a load in a bucket with a TTL")
+	cases := flags.String("cases", plainCase, "comma-separated cases of -before: plain, small, large, one-client, 512-clients, linearizable, http, embedded and latency")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
@@ -121,6 +124,8 @@ func parseFlags(args []string) (o options, err error) {
 		defaults = embeddedDefaults
 	case o.catalogue:
 		defaults = catalogueDefaults
+	case o.before != "":
+		defaults = comparisonDefaults
 	}
 	if err := flags.Parse(slices.Concat(defaults, args)); err != nil {
 		return o, err
@@ -134,13 +139,10 @@ func parseFlags(args []string) (o options, err error) {
 	}
 
 	o.loadGroups = strings.Split(*loadGroups, ",")
-	o.beforeLoadGroups = strings.Split(cmp.Or(*beforeLoadGroups, *loadGroups), ",")
+	o.cases = strings.Split(*cases, ",")
 	o.systems = strings.Split(*chosen, ",")
 	if o.before != "" {
-		o.systems = append(o.systems, hengeBefore)
-	}
-	if o.before != "" && *latency {
-		o.systems = append(o.systems, hengeControl)
+		o.systems = append(o.systems, hengeBefore, hengeControl)
 	}
 	for word := range strings.SplitSeq(*clients, ",") {
 		n, err := strconv.Atoi(word)
@@ -158,9 +160,11 @@ func parseFlags(args []string) (o options, err error) {
 	}
 	if *latency {
 		o.openLoops, err = parseOpenLoops(*rates, o.seconds)
-		if err != nil {
-			return o, fmt.Errorf("-rates: %w", err)
-		}
+	} else if o.before != "" {
+		o.comparedRates, err = parseOpenLoops(*rates, o.seconds)
+	}
+	if err != nil {
+		return o, fmt.Errorf("-rates: %w", err)
 	}
 	return o, o.validate()
 }
@@ -168,7 +172,7 @@ func parseFlags(args []string) (o options, err error) {
 // validate rejects unknown systems and invalid workload settings.
 func (o options) validate() error {
 	modes := 0
-	for _, isSet := range []bool{len(o.datasets) > 0, len(o.openLoops) > 0, o.goodput, o.putsOnly, o.embedded, o.catalogue} {
+	for _, isSet := range []bool{len(o.datasets) > 0, len(o.openLoops) > 0, o.goodput, o.putsOnly, o.embedded, o.catalogue, o.before != ""} {
 		if isSet {
 			modes++
 		}
@@ -180,10 +184,15 @@ func (o options) validate() error {
 	case o.peerRounds < 0 || o.peerRounds > o.rounds:
 		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
 	case modes > 1:
-		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded and -catalogue cannot be combined")
+		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded, -catalogue and -before cannot be combined")
 	}
 	if o.catalogue {
 		if err := o.validateCatalogue(); err != nil {
+			return err
+		}
+	}
+	if o.before != "" {
+		if err := o.validateComparison(); err != nil {
 			return err
 		}
 	}
@@ -233,7 +242,11 @@ func run(ctx context.Context, args []string) (err error) {
 	}
 
 	if b.catalogue {
-		return b.measureCatalogue(ctx, chosen)
+		return b.measureCatalogue(ctx, chosen[0])
+	}
+	if b.before != "" {
+		failed := b.measureComparison(ctx, chosen)
+		return errors.Join(failed, b.writeComparison(chosen))
 	}
 	if len(b.datasets) > 0 {
 		failed := b.measureGrowth(ctx, chosen)

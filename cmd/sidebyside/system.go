@@ -83,7 +83,7 @@ type target interface {
 // allSystems returns the supported systems in table order.
 func allSystems() []system {
 	return []system{
-		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), hengeSystem(hengeControl, "Henge before, control"),
+		hengeSystem(hengeCommand, hengeTitle), hengeSystem(hengeBefore, beforeTitle), hengeSystem(hengeControl, controlTitle),
 		linearizableSystem(), plainHTTPSystem(), etcdSystem(), natsSystem(false), natsSystem(true), floorSystem(),
 	}
 }

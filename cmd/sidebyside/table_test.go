@@ -71,12 +71,13 @@ func TestParseFlags_Validation(t *testing.T) {
 		"-peer-rounds 4": "-peer-rounds", "-latency -growth 10": "combined", "-latency -rates scan:5": "scan", "-latency -rates put": "RATE",
 		"-latency -rates put:0": "positive", "-latency -rates get:5:NaN": "positive",
 		"-embedded -goodput": "combined", "-catalogue -systems etcd": "only Henge", "-catalogue -multiple 0": "0 keys",
+		"-before old -latency": "combined", "-before old -cases huge": "huge", "-before old -systems etcd": "needs henge",
 	} {
 		if _, err := parseFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error that names %s", line, err, want)
 		}
 	}
-	if o, err := parseFlags([]string{"-systems", "henge", "-before", "old"}); err != nil || !slices.Equal(o.systems, []string{"henge", "before"}) {
+	if o, err := parseFlags([]string{"-systems", "henge", "-before", "old"}); err != nil || !slices.Equal(o.systems, []string{"henge", "before", "control"}) {
 		t.Errorf("with another version of Henge: %+v, %v", o.systems, err)
 	}
 	o, err := parseFlags(nil)
