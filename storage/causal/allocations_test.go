@@ -1,8 +1,10 @@
 package causal
 
 import (
+	"runtime"
 	"slices"
 	"testing"
+	"weak"
 
 	"github.com/hengedb/henge/internal/must"
 )
@@ -40,6 +42,7 @@ func TestObject_Allocations(t *testing.T) {
 		"length":             {func() { o.EncodedLen() }, 0},
 		"encode":             {func() { o.Append(raw[:0]) }, 0},
 		"decode":             {func() { must.Get(Decode(raw))(t) }, 1},
+		"strip":              {func() { o.Strip() }, 1},
 		"digest":             {func() { o.Digest(testSecret, "bucket", "key") }, 0},
 		"operation ID":       {func() { NewOpID("a secret of more than thirty-two bytes", "id", "put", write.Value) }, 0},
 		"token":              {func() { o.Seen().Token(testSecret, "bucket", 1, "key") }, 1},
@@ -58,4 +61,17 @@ func TestObject_ListsAreClipped(t *testing.T) {
 			t.Errorf("spare capacities %v", spare)
 		}
 	}
+}
+
+// Listings and feeds keep what remains of many large objects, and count no memory for their values.
+func TestObject_StripReleasesValue(t *testing.T) {
+	raw := (*Object)(nil).Put(plainWrite(1)).Append(nil)
+	encoding := weak.Make(&raw[0])
+	stripped := must.Get(Decode(raw))(t).Strip()
+
+	runtime.GC()
+	if encoding.Value() != nil {
+		t.Error("the value is still reachable")
+	}
+	runtime.KeepAlive(stripped)
 }

@@ -92,6 +92,9 @@ func (c *Context) extend(ts Stamp, dots ...Dot) {
 	c.dots = slices.Clip(c.dots)
 }
 
+// Clone returns a copy that keeps no object alive. The context of an object can share its allocation, and so retain its value.
+func (c Context) Clone() Context { return Context{slices.Clip(slices.Clone(c.dots)), c.timestamp} }
+
 // Dots returns the version vector's entries sorted by actor. It omits the pseudo-entries that record removals from a
 // JSON CRDT (see duplicates.go). The caller must not modify the slice.
 func (c Context) Dots() []Dot { return c.withoutMarkers().dots }
