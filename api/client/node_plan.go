@@ -83,14 +83,17 @@ func (p *nodePlan) leastRecentlyTried(isCandidate func(*node) bool) *node {
 	if len(candidates) == 0 {
 		return nil
 	}
+	return slices.MinFunc(candidates, func(a, b *node) int { return cmp.Compare(p.lastTried(a), p.lastTried(b)) })
+}
 
-	for _, tried := range slices.Backward(p.tried) {
-		if len(candidates) == 1 {
-			break
+// lastTried returns the index in tried of the last attempt at n's address, which several members can have, or -1.
+func (p *nodePlan) lastTried(n *node) int {
+	for i, tried := range slices.Backward(p.tried) {
+		if tried == n.nodeHealth {
+			return i
 		}
-		candidates = slices.DeleteFunc(candidates, func(n *node) bool { return n.nodeHealth == tried })
 	}
-	return candidates[0]
+	return -1
 }
 
 func (p *nodePlan) isUntried(n *node) bool {

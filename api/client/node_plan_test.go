@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -85,5 +86,20 @@ func TestNodePlan_LeastRecentlyTried(t *testing.T) {
 		if got != tc.want {
 			t.Errorf("%s: got node %d, want %d", name, got, tc.want)
 		}
+	}
+}
+
+// A node that has replaced a dead member at its address shares its health with that member, until that is removed.
+func TestNodePlan_RevisitsSharedAddress(t *testing.T) {
+	c := must.Get(New(Options{URLs: []string{"http://a:1", "http://b:1"}}))(t)
+	t.Cleanup(func() { must.Do(t, c.Close()) })
+	members := []request.LayoutNode{{ID: 1, HTTP: "a:1", Up: true}, {ID: 2, HTTP: "b:1"}, {ID: 3, HTTP: "b:1", Up: true}}
+	topo := must.Get(c.newTopology(&request.Layout{Partitions: 1, Nodes: members, Replicas: [][]int{{0, 1, 2}}}))(t)
+
+	plan := nodePlan{topo: topo}
+	plan.markTried(topo.nodes[2])
+	plan.markTried(topo.nodes[0])
+	if n := plan.leastRecentlyTried(func(*node) bool { return true }); n.base.Host != "b:1" {
+		t.Errorf("got the node at %s, want b:1", n.base.Host)
 	}
 }
