@@ -25,10 +25,14 @@ type framedCall struct {
 
 var framedCallPool = sync.Pool{New: func() any { return new(framedCall) }}
 
-var _ quick.CallHandler = (*Server)(nil)
+// Calls returns the handler of binary calls. Server is not a quick.CallHandler itself, because middleware that embeds it
+// would inherit the method and be bypassed.
+func (s *Server) Calls() quick.CallHandler { return callHandler{s} }
+
+type callHandler struct{ server *Server }
 
 // ServeCall implements quick.CallHandler.
-func (s *Server) ServeCall(x *quick.Exchange) {
+func (h callHandler) ServeCall(x *quick.Exchange) {
 	m := &x.Call
 	f := framedCallPool.Get().(*framedCall) //nolint:errcheck // the pool contains only this type
 
@@ -49,7 +53,7 @@ func (s *Server) ServeCall(x *quick.Exchange) {
 	}
 
 	c := &f.call
-	c.server = s
+	c.server = h.server
 	c.exchange = x
 	c.r = r
 	c.route = route{endpoint: keyEndpoint, bucket: m.Bucket, key: m.Key}

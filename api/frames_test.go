@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -83,6 +84,22 @@ func TestFrames_InvalidCallsAreRejected(t *testing.T) {
 		if !errors.Is(got, tc.want) || got.Outcome != request.None || m.HasDeadline != (reply.Time != 0) {
 			t.Errorf("%s: got %+v, want %v", name, reply, tc.want)
 		}
+	}
+}
+
+// closedGate is middleware that rejects every request. It inherits the other methods of its server.
+type closedGate struct{ *api.Server }
+
+func (closedGate) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	w.WriteHeader(http.StatusForbidden)
+}
+
+// A binary call would not pass through middleware, so the upgrade must be an ordinary request for it.
+func TestFrames_DoNotBypassMiddleware(t *testing.T) {
+	gate := closedGate{must.Get(api.New(api.Options{Keys: freeKeys{}, Admin: freeAdmin{}}))(t)}
+	_, conn := listenAndDial(t, gate, slog.New(slog.DiscardHandler))
+	if status, _ := rawRoundTrip(t, conn, wire.Upgrade, false); status != http.StatusForbidden {
+		t.Errorf("status %d, want the middleware's 403", status)
 	}
 }
 

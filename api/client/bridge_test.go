@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
 )
@@ -26,7 +27,11 @@ func WithCalls(h http.Handler) interface {
 type callBridge struct{ http.Handler }
 
 func (b callBridge) ServeCall(x *quick.Exchange) {
-	if native, ok := b.Handler.(quick.CallHandler); ok {
+	switch native := b.Handler.(type) {
+	case *api.Server:
+		native.Calls().ServeCall(x)
+		return
+	case quick.CallHandler:
 		native.ServeCall(x)
 		return
 	}

@@ -166,12 +166,12 @@ func countSuccesses(frames []byte) (count int) {
 // upgradeConn returns a connection to a node that uses the multiplexing protocol.
 func upgradeConn(t *testing.T, node *henge.Node) net.Conn {
 	t.Helper()
-	calls, ok := node.Handler().(quick.CallHandler)
+	server, ok := node.Handler().(*api.Server)
 	if !ok {
 		t.Fatal("the node's handler serves no calls")
 	}
 	lane := &quick.Lane{
-		Server: api.NewServer(node.Handler(), slog.New(slog.DiscardHandler)).Server, Calls: calls,
+		Server: api.NewServer(server, slog.New(slog.DiscardHandler)).Server, Calls: server.Calls(),
 		Takes: func(string) bool { return true }, HungUp: request.HungUp, Ended: func() {},
 	}
 	conn, served := net.Pipe()
