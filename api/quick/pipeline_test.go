@@ -131,7 +131,8 @@ func TestUpgrade_PreviousTokenIsDeclined(t *testing.T) {
 	defer func() { must.Do(t, errors.Join(client.Close(), lane.Close())) }()
 
 	must.Get(io.WriteString(client, "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge\r\n\r\n"))(t)
-	response := must.Get(http.ReadResponse(bufio.NewReader(client), nil))(t)
+	response, err := http.ReadResponse(bufio.NewReader(client), nil)
+	must.Do(t, err)
 	must.Do(t, response.Body.Close())
 	if response.StatusCode != http.StatusOK {
 		t.Errorf("status %d, want 200", response.StatusCode)

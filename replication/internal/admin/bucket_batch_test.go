@@ -73,7 +73,7 @@ func TestBucketBatch_SharesOneVersion(t *testing.T) {
 				for _, b := range created {
 					versions[b.Generation] = true
 					logs[b.Changes] = true
-					if got, err := c.nodes[2].Operator.Bucket(b.Name); err != nil || got != b {
+					if got, err := c.nodes[2].Bucket(b.Name); err != nil || got != b {
 						t.Errorf("another node has %+v, %v; want %+v", got, err, b)
 					}
 				}
