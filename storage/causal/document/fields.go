@@ -52,7 +52,7 @@ func (n *node) appendFields(fields []Field, r Renderer, lifetimes causal.Lifetim
 			field.Type = "counter"
 		case typ == typeArray && e.ContentType == kindMember:
 			field.Type = "set"
-		case e != register || typeOf(e.json) != typ:
+		case e != register || typeOf(n.effectiveJSON(e)) != typ:
 			continue
 		}
 		expiries = append(expiries, cmp.Or(lifetimes.EntryExpiry(&e.Sibling), Never))

@@ -222,7 +222,7 @@ func (e *entry) hasOriginOf(other *entry) bool {
 func (n *node) registerValue() []byte {
 	r := n.latestRegister()
 	if r.Origin == nil || typeOf(r.json) != typeArray {
-		return r.json
+		return n.effectiveJSON(r)
 	}
 	return joinArray(n.registerElements())
 }

@@ -235,8 +235,8 @@ func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int,
 		set.cancelled |= read.received
 		ifSet := append(set.model(h.parts), numberPart{amount: value, isRegister: true}).value()
 		isChanged := wasRead.value() != value
-		if len(text) > 1 && ifSet != value && (isChanged || !hasReadIncrement) {
-			continue // a read adds no increments to such a starting value
+		if len(text) > 1 && ifSet != value && !isChanged && !hasReadIncrement {
+			continue // without a counter, another spelling can count as a change
 		}
 
 		want := current.value()

@@ -1,7 +1,6 @@
 package document
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"strconv"
@@ -150,7 +149,7 @@ func (w *Writer) isNumberAsRead(had *node, at path, number int64, records []caus
 		return false
 	}
 	if register := had.latestRegister(); register != nil {
-		return bytes.Equal(register.json, start)
+		return newJSONSet([][]byte{register.json}).has(start)
 	}
 	return string(start) == "0"
 }
