@@ -3,6 +3,7 @@ package document
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -242,5 +243,21 @@ func TestKnows_CoversFoldOfSeenCounters(t *testing.T) {
 	must(t, err)
 	if f := folded.Siblings[0].Dot; !Knows(folded, seen).Covers(f) || Knows(folded, before).Covers(f) {
 		t.Errorf("fold covered after reading all counters: %v, after reading one: %v", Knows(folded, seen).Covers(f), Knows(folded, before).Covers(f))
+	}
+}
+
+// One actor's share of a number can overflow although the total does not, and would then wrap around by 2^64.
+func TestIncrement_ShareOverflows(t *testing.T) {
+	for share, edits := range map[string][3]string{
+		"highest": {`{"inc":{"n":9223372036854775807}}`, `{"inc":{"n":-9223372036854775807}}`, `{"inc":{"n":5}}`},
+		"lowest":  {`{"inc":{"n":-9223372036854775807}}`, `{"inc":{"n":9223372036854775807}}`, `{"inc":{"n":-5}}`},
+	} {
+		s := snapshot{actor: 1}.mustWrite(t, edits[0])
+		s.actor = 2
+		s = s.mustWrite(t, edits[1])
+		s.actor = 1
+		if s, err := s.write(edits[2], nil); !errors.Is(err, ErrOverflow) {
+			t.Errorf("with the %s share, the increment gives %v, %v", share, s.fields(), err)
+		}
 	}
 }
