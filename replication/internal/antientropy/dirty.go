@@ -78,9 +78,13 @@ func (s *Syncer) syncDirty(now time.Time) (delay time.Duration) {
 	// Remove the entry before synchronizing, so that a write that is missed meanwhile starts a new one.
 	entry := s.dirty[p]
 	delete(s.dirty, p)
-	s.syncing.Store(int64(entry.segments.Len()))
+	s.syncing = *entry
 	s.mu.Unlock()
-	defer s.syncing.Store(0)
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.syncing = dirtyEntry{}
+	}()
 
 	s.Update(func(stats *Stats) { stats.Comparisons++ })
 	err := s.syncPartition(p, &entry.segments)

@@ -149,3 +149,21 @@ func TestDirty_ReportedUntilSynced(t *testing.T) {
 		}
 	})
 }
+
+// A backup relies on the age of the oldest missed write, so a later one must not hide those that are being synchronized.
+func TestDirty_OldestIncludesSyncInProgress(t *testing.T) {
+	runTest(t, 2, func(t *testing.T, env *testEnv) {
+		env.latency = 200 * time.Millisecond
+		env.start(Options{Interval: -1})
+		a, b := env.nodes[0], env.nodes[1]
+		since := time.Now()
+		a.Put(key(1), object(write(1, 1, "v")))
+		a.syncer.MarkDirty(key(1), b.ID)
+
+		time.Sleep(dirtySyncDelay + env.latency/2)
+		a.syncer.MarkDirty(key(2), b.ID)
+		if stats := a.syncer.Stats(); env.countDivergentKeys() != 1 || stats.Dirty != 2 || !stats.DirtyOldest.Equal(since) {
+			t.Errorf("during the sync, %d segments are dirty since %v, want 2 since %v", stats.Dirty, stats.DirtyOldest, since)
+		}
+	})
+}

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
@@ -100,10 +99,9 @@ type Syncer struct {
 	nextScan     time.Time                 // when the schedule is next checked for Merkle tree comparisons that are due
 	pendingDiffs []*treeDiff               // Merkle tree differences that are not synchronized yet
 
-	syncing atomic.Int64 // the dirty segments that syncDirty has removed from dirty, but not yet synchronized
-
 	mu       sync.Mutex                  // guards the fields below
 	dirty    map[replicaPair]*dirtyEntry // key ranges in which a peer is known to have missed writes
+	syncing  dirtyEntry                  // a copy of the entry that syncDirty has removed from dirty, but not yet synchronized
 	returned []ring.NodeID               // nodes that came back up since the comparison schedule was last updated
 }
 
@@ -145,7 +143,8 @@ func (s *Syncer) Stats() Stats {
 	stats := s.Counters.Stats()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stats.Dirty = int(s.syncing.Load())
+	stats.Dirty = s.syncing.segments.Len()
+	stats.DirtyOldest = s.syncing.since
 	for _, entry := range s.dirty {
 		stats.Dirty += entry.segments.Len()
 		if stats.DirtyOldest.IsZero() || entry.since.Before(stats.DirtyOldest) {

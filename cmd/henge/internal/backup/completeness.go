@@ -78,7 +78,7 @@ func (b backlog) update(v clusterView, maxAge time.Duration) {
 			b.hasPassedHints[n.ID] = true
 		}
 
-		// The segments that are being synchronized have no age.
+		// A node of release 0.13.0 reports no age for the segments that it is synchronizing.
 		if dirty := n.Status.Dirty; dirty.Segments == 0 || 0 < dirty.Oldest && dirty.Oldest <= maxAge {
 			b.hasPassedDirty[n.ID] = true
 		}
