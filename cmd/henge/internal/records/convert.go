@@ -230,16 +230,16 @@ func cellText(raw json.RawMessage) string {
 }
 
 // writeRow writes one CSV row. It also quotes cells with surrounding whitespace or with any common delimiter, because
-// readers guess the delimiter. In a row of several lines it quotes all cells, so that import does not suspect an unclosed quote.
+// readers guess the delimiter.
 func writeRow(w io.Writer, cells []string) error {
-	isMultiline := slices.ContainsFunc(cells, func(cell string) bool { return strings.Contains(cell, "\n") })
+	quotesAll := isAmbiguousRow(strings.Join(cells, ","))
 	var line strings.Builder
 	for i, cell := range cells {
 		if i > 0 {
 			line.WriteByte(',')
 		}
 		cell = escapeFormula(cell)
-		if isMultiline || strings.ContainsAny(cell, "\",;|\t\r\n") || strings.TrimSpace(cell) != cell {
+		if quotesAll || strings.ContainsAny(cell, "\",;|\t\r\n") || strings.TrimSpace(cell) != cell {
 			cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
 		}
 		line.WriteString(cell)
@@ -247,6 +247,15 @@ func writeRow(w io.Writer, cells []string) error {
 	line.WriteByte('\n')
 	_, err := io.WriteString(w, line.String())
 	return err
+}
+
+// isAmbiguousRow reports whether import could take a row without quotes for something else: an unclosed quote, the start of
+// a concatenated file, or the rule or footer of a table.
+func isAmbiguousRow(row string) bool {
+	if strings.Contains(row, "\n") || strings.HasPrefix(row, byteOrderMark) {
+		return true
+	}
+	return tableRule.MatchString(row) || tableFooter.MatchString(row)
 }
 
 // Spreadsheets evaluate cells that start with one of these characters as formulas (CSV injection). A leading apostrophe

@@ -113,6 +113,27 @@ func TestCSV_ReadsValidFiles(t *testing.T) {
 	})
 }
 
+// Import reads the rows of an export unchanged without Verbatim, which would keep the apostrophes before formulas.
+func TestCSV_ReadsExportedRows(t *testing.T) {
+	for _, table := range [][][]string{
+		{{"id", "a"}, {byteOrderMark + "k", "x"}, {"k", "y"}},
+		{{"a", "id"}, {byteOrderMark, "k"}},
+		{{"id"}, {"(2 rows)"}, {"3 rows selected."}},
+		{{"id", "a"}, {":--", ":-:"}},
+		{{"id", "a"}, {"k", "x,x\nx,x\nx,x\nx,x\nx,x\nx"}},
+	} {
+		var file bytes.Buffer
+		for _, cells := range table {
+			must.Do(t, writeRow(&file, cells))
+		}
+
+		got, messages := readTable(t, file.String(), Options{Key: "id"})
+		if want := objectsOf(table); !reflect.DeepEqual(got, want) || messages != nil {
+			t.Errorf("%q: got %q with the messages %q, want %q", &file, got, messages, want)
+		}
+	}
+}
+
 // Fields of several lines are read as such. Only many lines that all look like rows are rejected, and none becomes a record.
 func TestCSV_LinesThatLookLikeRows(t *testing.T) {
 	const header = "id,address,email\n"
