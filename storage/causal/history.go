@@ -3,7 +3,7 @@ package causal
 import (
 	"bytes"
 	"cmp"
-	"hash/crc32"
+	"hash/fnv"
 	"slices"
 	"sync"
 )
@@ -15,7 +15,7 @@ import (
 // The history is bounded, and GC discards it. A put therefore relies on it only if the entries that remain of its client's
 // read, together with those that the history shows to have been replaced since, have the checksum in its context.
 
-// MaxReplaced limits a History, which keeps the latest replacements at about 10 to 20 bytes each. recordTable relies on this
+// MaxReplaced limits a History, which keeps the latest replacements at about 10 to 25 bytes each. recordTable relies on this
 // value.
 const MaxReplaced = 128
 
@@ -64,7 +64,7 @@ type ReplacedEntry struct {
 	Written Stamp // the timestamp of the entry
 	Removed Dot   // the entry's Origin.Set if the write has left no entry that is derived from it, or else zero
 	Sum     int64 // only for a counter
-	Path    uint32
+	Path    uint64
 	Hash    uint32 // of the path and the value; 0 if the entry had expired
 	Kind    ReplacedKind
 
@@ -111,24 +111,27 @@ func (o *Object) WithReplaced(records []ReplacedEntry) *Object {
 	return &next
 }
 
-// A Summary identifies the entries that a read of a document has found. The zero value means that they are unknown.
+// A Summary identifies the live entries that a read of a document has found. The zero value means that they are unknown.
 type Summary struct {
 	Checksum uint64 // of the registers and members, by their Origin.Content
 	Sums     uint64 // the checksum of the counters, by their paths and sums; 0 if there are none, or their values were omitted
+
+	// IsAmbiguous means that records of those entries would not show what the read has returned; see package document.
+	IsAmbiguous bool
 }
 
-// EntryChecksum returns Summary.Checksum for a read of the document o.
-func (o *Object) EntryChecksum() uint64 { return o.checksumOfRead(o.Context, nil) }
+// EntryChecksum returns Summary.Checksum for a read of the document o, given its live entries.
+func (o *Object) EntryChecksum(live []Sibling) uint64 { return o.checksumOfRead(o.Context, live, nil) }
 
 // ReplacedSince returns the records of what a client with the given context has read, and others have replaced since. Those of
-// counters may also stand for later increments.
+// counters may also stand for later increments. It omits the entries that had expired when they were replaced.
 func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
 	if o == nil {
 		return nil
 	}
 
 	for _, r := range o.History.list() {
-		if seen.Covers(r.By) || r.Kind != ReplacedCounter && !seen.Covers(r.Entry) {
+		if r.Hash == 0 || seen.Covers(r.By) || r.Kind != ReplacedCounter && !seen.Covers(r.Entry) {
 			continue
 		}
 
@@ -144,10 +147,10 @@ func (o *Object) ReplacedSince(seen Context) (records []ReplacedEntry) {
 	return records
 }
 
-// AccountsFor reports whether every register and member that a client has read is still in the document o, or among the given
-// results of ReplacedSince.
-func (o *Object) AccountsFor(seen *Seen, replaced []ReplacedEntry) bool {
-	return o.checksumOfRead(seen.Context, replaced) == seen.Summary.Checksum
+// AccountsFor reports whether the registers and members that a client has read are exactly those that its context covers among
+// the live entries of the document o, and the given results of ReplacedSince.
+func (o *Object) AccountsFor(seen *Seen, live []Sibling, replaced []ReplacedEntry) bool {
+	return o.checksumOfRead(seen.Context, live, replaced) == seen.Summary.Checksum
 }
 
 // HasContentSeenBy reports whether a client with the given context has read sibling s of o, or an entry that s only repeats.
@@ -155,18 +158,12 @@ func (o *Object) HasContentSeenBy(seen Context, s *Sibling) bool {
 	return seen.Covers(s.Source().Content) && o.IsSeenBy(seen, s)
 }
 
-func (o *Object) checksumOfRead(seen Context, replaced []ReplacedEntry) uint64 {
-	var siblings []Sibling
-	if o != nil {
-		siblings = o.Siblings
-	}
-
+func (o *Object) checksumOfRead(seen Context, live []Sibling, replaced []ReplacedEntry) uint64 {
 	// Only derived and replaced entries can be listed twice, so the others need no sorting.
 	checksum := uint64(1)
 	var repeatable []Dot
-	for i := range siblings {
-		switch s := &siblings[i]; {
-		case s.Tombstone || s.ContentType == ExpiryEntry:
+	for i := range live {
+		switch s := &live[i]; {
 		case s.ContentType == Counter || s.ContentType == Fold: // their dots change with every increment
 		case s.Origin == nil && seen.Covers(s.Dot):
 			checksum += hashDot(s.Dot)
@@ -201,5 +198,10 @@ func HashPair(a, b uint64) uint64 {
 	return h
 }
 
-// HashPath returns the ReplacedEntry.Path of a JSON Pointer.
-func HashPath(path []byte) uint32 { return crc32.ChecksumIEEE(path) }
+// HashPath returns the ReplacedEntry.Path of a JSON Pointer. A put confuses two fields with equal hashes, so 32 bits would not
+// do: about one in a hundred documents of 10,000 fields would have such a pair.
+func HashPath(path []byte) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write(path) // hash writes never fail
+	return h.Sum64()
+}

@@ -18,7 +18,7 @@ import (
 //	          dot and timestamp │ op 16 B
 //
 // A record omits what its flags imply. Its path is the distance to the previous record with the same one (1 B), or else 0 and
-// the path's hash (4 B). A removal marker omits its counter if that is the date of a record, and names the first such record,
+// the path's hash (8 B). A removal marker omits its counter if that is the date of a record, and names the first such record,
 // counted from 1. Dots and timestamps are encoded relative to an earlier one.
 //
 // Most writes only pass the history on, so Decode reads only the timestamps that the markers need. To decode the records too would
@@ -173,7 +173,7 @@ type historyCoder struct {
 // add must be called for each record in turn. It returns its flags, and the distance to the previous record with its path or 0.
 func (c *historyCoder) add(i int) (flags, distance byte) {
 	r := &c.records[i]
-	last := c.lastByPath.slot(uint64(r.Path), func(j byte) uint64 { return uint64(c.records[j].Path) })
+	last := c.lastByPath.slot(r.Path, func(j byte) uint64 { return c.records[j].Path })
 	if *last != 0 {
 		distance = byte(i+1) - *last
 	}
@@ -244,7 +244,7 @@ func (c *historyCoder) appendRecord(dst []byte, i int) []byte {
 		dst = append(dst, distance)
 	}
 	if distance == 0 {
-		dst = binary.BigEndian.AppendUint32(dst, r.Path)
+		dst = binary.BigEndian.AppendUint64(dst, r.Path)
 	}
 
 	if flags&replacedByMask == 0 {
@@ -312,7 +312,7 @@ func (d *decoder) readRecord(c *historyCoder, i int) {
 	successor := &c.records[max(i-int(distance), 0)] // a distance that is too large fails the check below
 	r.Path = successor.Path
 	if distance == 0 {
-		r.Path = d.readUint32()
+		r.Path = d.Uint64()
 	}
 
 	write := c.previousWrite(i)

@@ -27,7 +27,7 @@ func randomDocumentWithHistory(r *rand.Rand) *Object {
 		write, entry := []event{previous, previous.next(), randomEvent()}[r.IntN(3)], randomEvent()
 		record := ReplacedEntry{
 			By: write.dot, At: write.stamp, Entry: entry.dot, Written: entry.stamp, Removed: []Dot{{}, entry.dot, randomEvent().dot}[r.IntN(3)],
-			Path: uint32(pick(0, 1, r.Uint64())), Hash: r.Uint32(), Kind: ReplacedKind(r.IntN(4)), IsFinal: r.IntN(2) == 0,
+			Path: pick(0, 1, r.Uint64()), Hash: r.Uint32(), Kind: ReplacedKind(r.IntN(4)), IsFinal: r.IntN(2) == 0,
 		}
 		if record.Kind == ReplacedCounter {
 			record.Sum = int64(pick(0, 1, r.Uint64()))

@@ -17,9 +17,10 @@ import (
 func TestToken_RoundTrip(t *testing.T) {
 	forEachPolicy(t, func(t *rapid.T, policy Policy) {
 		seen := anyObject(policy).Draw(t, "object").Seen()
+		seen.Summary = rapid.SampledFrom([]Summary{{}, {1, 0, false}, {1, 0, true}, {1, 2, false}, {1, 2, true}}).Draw(t, "summary")
 		token := seen.Token(testSecret, "bucket", 3, "key")
 		got, err := ParseToken(token, testSecret, "bucket", 3, "key")
-		if err != nil || !got.Context.Equal(seen.Context) || !slices.Equal(got.Ops, seen.Ops) {
+		if err != nil || !got.Context.Equal(seen.Context) || !slices.Equal(got.Ops, seen.Ops) || got.Summary != seen.Summary {
 			t.Fatalf("%v became %v, %v", seen, got, err)
 		}
 		if strings.Trim(token, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_") != "" {

@@ -86,5 +86,6 @@
 // expiry_test.go, renewal_test.go and lifetime_test.go check the rules of expiry. document_test.go and counter_test.go
 // check the merge, set_test.go which elements are equal, removals_test.go which updates may miss a removal, and
 // duplicates_test.go and replaced_test.go the entries of retried writes. three_way_test.go searches the writes with
-// held contexts, and the removals during a network partition.
+// held contexts, and the removals during a network partition. number_search_test.go and shown_values_test.go search the puts
+// of numbers, and of values that were hidden or have expired.
 package document

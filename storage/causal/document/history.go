@@ -187,7 +187,7 @@ func (r *recorder) recordNode(n *node) {
 			record.Kind = causal.ReplacedMember
 		}
 
-		// No client has read a value that had expired, so a put that has it must write it.
+		// A put must not be compared with a value that had expired. If its client has read that, the checksums reject the put.
 		isExpired := causal.IsExpired(r.lifetimes.EntryExpiry(&e.Sibling), r.now)
 		if !isExpired {
 			record.Hash = hashValue(n.path, value)
@@ -227,7 +227,7 @@ func (n *node) registerValue() []byte {
 	return joinArray(n.registerElements())
 }
 
-func (p path) hash() uint32 { return causal.HashPath([]byte(p)) }
+func (p path) hash() uint64 { return causal.HashPath([]byte(p)) }
 
 // A valueHasher computes causal.ReplacedEntry.Hash, which is the same for all spellings of a value. Records are stored, so a
 // change of canonicalEncoder would make puts rewrite the fields that were replaced before it.

@@ -17,48 +17,25 @@ import (
 //
 // A wrong choice of records can thus cause a rejection, but no wrong result.
 
-// Summarize returns the summary of a read of the document o. It requires format level 11.
-func Summarize(o *causal.Object) causal.Summary {
-	return causal.Summary{Checksum: o.EntryChecksum(), Sums: new(Writer).seenSums(o).checksum()}
-}
-
 // pathSums maps the hash of a path to a sum of counters.
-type pathSums map[uint32]int64
+type pathSums map[uint64]int64
 
 // checksum returns causal.Summary.Sums. Contexts contain it, so it must never change.
 func (sums pathSums) checksum() (checksum uint64) {
 	for path, sum := range sums {
-		checksum += causal.HashPair(uint64(path)+1, uint64(sum))
+		checksum += causal.HashPair(path, uint64(sum))
 	}
 	return checksum
 }
 
-// seenSums returns what remains in o of the counters that the client has read. It includes the expired ones, as Summarize must,
-// because the result would otherwise depend on the time.
-func (w *Writer) seenSums(o *causal.Object) pathSums {
-	if o == nil {
-		return nil
-	}
-
-	counters := make(map[uint32][]entry)
-	for i := range o.Siblings {
-		s := &o.Siblings[i]
-		if s.Stripped || s.ContentType != kindCounter && s.ContentType != kindFold {
-			continue
+// counterSums returns the sums of the counters in d.
+func (d *Document) counterSums() pathSums {
+	sums := make(pathSums)
+	d.root.forEachNode(func(n *node) {
+		if n.hasMergeable(typeInteger) {
+			sums[n.path.hash()] = sumCounters(n.entries)
 		}
-		e, err := decodeEntry(*s)
-		if err != nil {
-			continue // a read reports it
-		}
-		if part, ok := w.seenPart(&e); ok {
-			counters[e.path.hash()] = append(counters[e.path.hash()], part)
-		}
-	}
-
-	sums := make(pathSums, len(counters))
-	for path, entries := range counters {
-		sums[path] = sumCounters(entries)
-	}
+	})
 	return sums
 }
 
@@ -71,9 +48,10 @@ func sumCounters(entries []entry) int64 {
 	return (&node{entries: counters}).counterTotal().Int64()
 }
 
-// findResetSums returns what others have cancelled of the counters that a put's client has read, given the records of the
-// counters that they have removed since. It reports false if the checksum in the context confirms no choice of those.
-func (w *Writer) findResetSums(records []causal.ReplacedEntry) (_ pathSums, ok bool) {
+// findResetSums returns what others have cancelled of the counters that a put's client has read, given what remains of that
+// read and the records of the counters that they have removed since. It reports false if the checksum in the context confirms no
+// choice of those.
+func (w *Writer) findResetSums(seen *Document, records []causal.ReplacedEntry) (_ pathSums, ok bool) {
 	if w.Read.Summary.Sums == 0 {
 		return nil, w.Read.Summary != causal.Summary{}
 	}
@@ -81,7 +59,7 @@ func (w *Writer) findResetSums(records []causal.ReplacedEntry) (_ pathSums, ok b
 	// Usually the client has read the records that its context covers. But it may have read them as cancelled by another reset,
 	// and it does not cover a fold that GC has made of its counters since.
 	covered := slices.DeleteFunc(slices.Clone(records), func(r causal.ReplacedEntry) bool { return !w.Seen.Covers(r.Entry) })
-	remaining := w.seenSums(w.stored)
+	remaining := seen.counterSums()
 	for _, choice := range [][]causal.ReplacedEntry{covered, nil, records} {
 		read := make(pathSums)
 		maps.Copy(read, remaining)
@@ -94,9 +72,7 @@ func (w *Writer) findResetSums(records []causal.ReplacedEntry) (_ pathSums, ok b
 			}
 			isCounted[r.Entry] = true
 			read[r.Path] += r.Sum
-			if r.Hash != 0 {
-				reset[r.Path] += r.Sum
-			}
+			reset[r.Path] += r.Sum
 		}
 		if read.checksum() == w.Read.Summary.Sums {
 			return reset, true
@@ -116,23 +92,15 @@ func (w *Writer) isSumUnknown(had *node, records []causal.ReplacedEntry) bool {
 
 func isCounterRecord(r causal.ReplacedEntry) bool { return r.Kind == causal.ReplacedCounter }
 
-// hasLostPartOfNumber reports whether a put has a whole number at a path where others have replaced a part of what its client
-// has read. had, which is what remains of that read, then does not show whether the client has changed the number.
-func (w *Writer) hasLostPartOfNumber(had *node, at path, value []byte) bool {
-	if w.Seen == nil {
-		return false
-	}
-	if _, isWhole := wholeNumber(value); !isWhole {
-		return false
-	}
-
-	records := w.replaced[at.hash()]
+// hasLostPartOfNumber is hasLostPart for a whole number, which is compared with a sum.
+func (w *Writer) hasLostPartOfNumber(had *node, at path, records []causal.ReplacedEntry) bool {
 	_, wasReset := w.resetSums[at.hash()]
 	return wasReset || w.isSumUnknown(had, records) || w.shownRegisters(had, records) != nil
 }
 
 // isNumberAsRead is isAsRead for a whole number. The client has read the sum of a register, if there was one, of the counters
-// that remain, and of those that were reset.
+// that remain, and of those that were reset. That sum fits into 64 bits, or the read would be ambiguous, so it does not matter if
+// the subtraction wraps around.
 func (w *Writer) isNumberAsRead(had *node, at path, number int64, records []causal.ReplacedEntry) bool {
 	if w.isSumUnknown(had, records) {
 		return false

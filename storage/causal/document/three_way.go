@@ -1,6 +1,7 @@
 package document
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -19,11 +20,15 @@ import (
 // is rejected otherwise. The same comparison would succeed for a value that the client has not read, so only the records of
 // entries that the context covers are used, and none whose replacement it covers too. read_sums.go does the same for counters.
 //
+// The converse, that a put writes whatever its client has changed, needs those entries to determine what the read has shown. The
+// checksums therefore cover only live entries, and no longer match once one of them has expired. A read in which a value hid one
+// of another type is ambiguous, and a put with its context uses no records: it is rejected if there are any.
+//
 // A coordinator that has missed a part of the read cannot complete it. To reject the put would keep a client from changing
 // sides in a network partition, so it writes the fields that it lacks, and those that it has again (see Writer.rewrite).
 
-// ErrOldContext means that the history of a document does not show which fields a put has changed.
-var ErrOldContext = errors.New("the document has changed too much since the read that returned the context")
+// ErrOldContext means that a node cannot determine which fields a put has changed.
+var ErrOldContext = errors.New("the document has changed too much, or a part of it has expired, since the read that returned the context")
 
 // ReadState is what the coordinator of a put knows of its client's read.
 type ReadState struct {
@@ -32,26 +37,72 @@ type ReadState struct {
 	IsMissing bool
 }
 
-// loadReplaced finds the entries that others have replaced since the read of a put's client.
-func (w *Writer) loadReplaced() error {
+// Summarize returns the summary of a read of the document o, given its live entries. It requires format level 11.
+func Summarize(o *causal.Object, live []causal.Sibling) causal.Summary {
+	summary := causal.Summary{Checksum: o.EntryChecksum(live)}
+	if slices.ContainsFunc(live, func(s causal.Sibling) bool { return s.Stripped }) {
+		return summary
+	}
+
+	if d, err := Of(live); err == nil { // a read reports the error
+		summary.Sums = d.counterSums().checksum()
+		summary.IsAmbiguous = d.root.isAmbiguous()
+	}
+	return summary
+}
+
+// isAmbiguous reports whether the records of the entries in the subtree at n could misrepresent what a read shows. A record does
+// not say that a counter, a set or an object has hidden its entry, or that a sum has exceeded 64 bits. Registers can hide each
+// other, because their timestamps show which.
+func (n *node) isAmbiguous() bool {
+	typ := typeNone
+	if r := n.latestRegister(); r != nil {
+		typ = typeOf(n.effectiveJSON(r))
+	}
+
+	for s := typeInteger; s <= typeObject; s++ {
+		isEmptyObject := s == typeObject && slices.ContainsFunc(n.entries, func(e entry) bool { return e.isObject() })
+		if !isEmptyObject && !n.hasMergeable(s) {
+			continue
+		}
+		if typ != typeNone && typ != s {
+			return true
+		}
+		typ = s
+	}
+
+	overflows := typ == typeInteger && len(n.entries) > 1 && !n.counterTotal().IsInt64()
+	return overflows || slices.ContainsFunc(n.children, (*node).isAmbiguous)
+}
+
+// loadReplaced finds the entries that others have replaced since the read of a put's client. seen is what remains of that read.
+func (w *Writer) loadReplaced(seen *Document) error {
 	if w.Seen == nil {
 		return nil
 	}
 
-	seen := &causal.Seen{Context: *w.Seen, Summary: w.Read.Summary}
+	// If the whole document has expired and nothing else has happened to it, the put begins a new one.
+	live := w.stored.Live(w.Now)
+	if w.stored != nil && len(live) == 0 && Summarize(w.stored, w.stored.Live(0)) == w.Read.Summary {
+		return nil
+	}
+
+	read := &causal.Seen{Context: *w.Seen, Summary: w.Read.Summary}
 	records := w.stored.ReplacedSince(*w.Seen)
 	counters := slices.DeleteFunc(slices.Clone(records), func(r causal.ReplacedEntry) bool { return !isCounterRecord(r) })
-	w.resetSums, w.hasAllSums = w.findResetSums(counters)
+	w.resetSums, w.hasAllSums = w.findResetSums(seen, counters)
 
-	hasAllEntries := w.stored.AccountsFor(seen, nil)
+	hasAllEntries := w.stored.AccountsFor(read, live, nil)
 	if hasAllEntries {
 		// The other records are from a replica that has missed the GC round which pruned the client's context.
 		records = counters
 	} else {
-		hasAllEntries = w.stored.AccountsFor(seen, records)
+		hasAllEntries = w.stored.AccountsFor(read, live, records)
 	}
 
 	switch {
+	case w.Read.Summary.IsAmbiguous && len(records) > 0:
+		return ErrOldContext
 	case hasAllEntries && w.hasAllSums:
 	case w.Read.IsMissing && w.RecordsHistory:
 		w.RewritesBefore = math.MaxUint64
@@ -59,13 +110,39 @@ func (w *Writer) loadReplaced() error {
 		return ErrOldContext
 	}
 
-	w.replaced = make(map[uint32][]causal.ReplacedEntry)
+	w.replaced = make(map[uint64][]causal.ReplacedEntry)
 	for _, r := range records {
-		if r.Hash != 0 {
-			w.replaced[r.Path] = append(w.replaced[r.Path], r)
-		}
+		w.replaced[r.Path] = append(w.replaced[r.Path], r)
 	}
 	return nil
+}
+
+// hasLostPart reports whether a put has a value at or below a path where others have replaced a part of what its client has
+// read. had, which is what remains of that read, can then equal a value that the client has changed.
+func (w *Writer) hasLostPart(had *node, at path, value []byte) bool {
+	if w.Seen == nil || len(w.replaced) == 0 && w.hasAllSums {
+		return false
+	}
+
+	if !isLeaf(value) {
+		for name, field := range children(value) {
+			if w.hasLostPart(cmp.Or(had.find(name), &node{}), at.childPath(name), field) {
+				return true
+			}
+		}
+		return false
+	}
+
+	records := w.replaced[at.hash()]
+	if _, isWhole := wholeNumber(value); isWhole {
+		return w.hasLostPartOfNumber(had, at, records)
+	}
+
+	// The register that remains may have lost a conflict against the one that the client was shown.
+	remaining := had.latestRegister()
+	return slices.ContainsFunc(records, func(r causal.ReplacedEntry) bool {
+		return r.Kind == causal.ReplacedRegister && (remaining == nil || r.Written > remaining.Stamp)
+	})
 }
 
 // isAsRead reports whether a put has a field as its client read it, although others have replaced it or a part of it since.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/internal/statespace"
 	"github.com/hengedb/henge/storage/causal"
@@ -25,6 +26,7 @@ type snapshot struct {
 	o            *causal.Object
 	actor        causal.Actor
 	clock        uint64 // also the last counter of all actors
+	now          int64  // Unix milliseconds
 	lacksHistory bool   // a deliberate fault: the replica writes as at format level 10
 }
 
@@ -36,7 +38,7 @@ type heldRead struct {
 
 func (s snapshot) fields() map[string]any {
 	fields := map[string]any{}
-	if text, err := ForReads.Show(s.o.Live(0)); err != nil || text != nil && json.Unmarshal(text, &fields) != nil {
+	if text, err := ForReads.Show(s.o.Live(s.now)); err != nil || text != nil && json.Unmarshal(text, &fields) != nil {
 		panic(fmt.Sprintf("invalid document %s: %v", text, err))
 	}
 	return fields
@@ -45,7 +47,7 @@ func (s snapshot) fields() map[string]any {
 func (s snapshot) read() *heldRead {
 	read := &heldRead{s.fields(), s.o.Seen()}
 	if !s.lacksHistory {
-		read.seen.Summary = Summarize(s.o)
+		read.seen.Summary = Summarize(s.o, s.o.Live(s.now))
 	}
 	return read
 }
@@ -57,6 +59,8 @@ func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 		s.clock++
 		return causal.Dot{Actor: s.actor, Counter: s.clock}, causal.Stamp(s.clock << 16), nil
 	}}
+	w.Now = s.now
+	w.Grace = time.Hour
 	if read != nil {
 		w.Seen = &read.seen.Context
 		w.Read = ReadState{Summary: read.seen.Summary, IsMissing: !s.o.Context.Includes(read.seen.Context)}
@@ -75,7 +79,7 @@ func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 			}
 		}
 		if next = s.o.Put(write); !s.lacksHistory {
-			next = RecordDelete(s.o, next, &write, 0)
+			next = RecordDelete(s.o, next, &write, s.now)
 		}
 	case "rewrite":
 		w.RewritesBefore = math.MaxUint64

@@ -58,7 +58,7 @@ func (wp *Path) buildReceipt(w *Operation, local *localWrite, calls []*fanout.Ca
 
 	// See isOnlyValue for why a receipt may have no context.
 	if w.req.options.Return || w.isOnlyValue(live) {
-		receipt.Context = read.ContextToken(w.Placement.State, w.Bucket, w.Key, written)
+		receipt.Context = read.ContextToken(w.Placement.State, w.Bucket, w.Key, written, live)
 		receipt.ETag = read.ETagOf(live)
 	}
 	return receipt
