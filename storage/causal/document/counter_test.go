@@ -253,6 +253,9 @@ func TestIncrement_ShareOverflows(t *testing.T) {
 		"lowest":  {`{"inc":{"n":-9223372036854775807}}`, `{"inc":{"n":9223372036854775807}}`, `{"inc":{"n":-5}}`},
 	} {
 		s := snapshot{actor: 1}.mustWrite(t, edits[0])
+		for range maxOps { // only the sum of the entry still has the first increment
+			s = s.mustWrite(t, `{"inc":{"n":0}}`)
+		}
 		s.actor = 2
 		s = s.mustWrite(t, edits[1])
 		s.actor = 1

@@ -38,6 +38,15 @@ func TestMerge_PutComparesNumbersWithItsRead(t *testing.T) {
 		"changed to what remains of its read": {
 			[]string{`{"set":{"n":10}}`, "A read", `{"inc":{"n":50}}`, "B read", `A put {"n":5}`, `B put {"n":50}`}, `{"n":50}`,
 		},
+		"nested, and changed to what remains of its read": {
+			[]string{`{"set":{"o/n":10}}`, "A read", `{"inc":{"o/n":50}}`, "B read", `A put {"o":{"n":5}}`, `B put {"o":{"n":50}}`}, `{"o":{"n":50}}`,
+		},
+		"unchanged, but beyond the precision of a float": {
+			[]string{`{"inc":{"n":9007199254740993}}`, "A read", `{"set":{"n":0}}`, `A put {"n":9007199254740993.0}`}, `{"n":0}`,
+		},
+		"changed to the sum of two paths with one CRC-32": {
+			[]string{`{"inc":{"buckeroo":1,"plumless":2}}`, "A read", `{"drop":["buckeroo","plumless"]}`, `A put {"buckeroo":3,"plumless":2}`}, `{"buckeroo":3}`,
+		},
 		"changed to the sum of a later counter": {
 			[]string{`{"inc":{"n":1}}`, "A read", `{"drop":["n"]}`, `{"inc":{"n":2}}`, `{"drop":["n"]}`, `A put {"b":1,"n":2}`}, `{"b":1,"n":2}`,
 		},
