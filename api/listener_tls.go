@@ -25,7 +25,7 @@ const (
 
 // PlaintextPolicy decides whether a TLS port also serves clients without TLS. Its results may change at any time.
 type PlaintextPolicy interface {
-	// AcceptsPlaintextClients is called after every read from such a client.
+	// AcceptsPlaintextClients is called for every read from such a client, and for the writes of a long response.
 	AcceptsPlaintextClients() bool
 	// PlaintextHint returns a remedy to add to the rejection, or "".
 	PlaintextHint() string
@@ -61,6 +61,8 @@ type autoTLSConn struct {
 	// writeFailed means that a TLS record was lost. The client could not authenticate any later one, and would report a
 	// close_notify alert as "bad record MAC".
 	writeFailed atomic.Bool
+	// hasResponded means that a plaintext client has been sent something since its last bytes were read.
+	hasResponded atomic.Bool
 }
 
 // Read implements net.Conn. The first call performs the TLS handshake.
@@ -79,6 +81,9 @@ func (c *autoTLSConn) Read(p []byte) (int, error) {
 	n, err := c.peeked.Read(p)
 	if n > 0 && !c.settings.plaintext.AcceptsPlaintextClients() {
 		return 0, errors.Join(errPlaintextClient, c.Conn.Close())
+	}
+	if n > 0 {
+		c.hasResponded.Store(false)
 	}
 	return n, err
 }
@@ -147,6 +152,13 @@ func (c *autoTLSConn) Write(p []byte) (int, error) {
 			c.writeFailed.Store(true)
 		}
 		return n, err
+	}
+
+	// The client of a change feed sends nothing more, so Read would never end its connection. The first write after a
+	// request is exempt, so that the request that turns plaintext off still gets its response.
+	isContinuation := c.hasResponded.Swap(true)
+	if isContinuation && !c.settings.plaintext.AcceptsPlaintextClients() {
+		return 0, errors.Join(errPlaintextClient, c.Conn.Close())
 	}
 	return c.Conn.Write(p)
 }

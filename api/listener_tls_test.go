@@ -88,6 +88,46 @@ func TestTLS_RejectsPlaintextWithMessage(t *testing.T) {
 	}
 }
 
+// Once TLS is required, a plaintext stream ends although its client sends nothing more. The request that has changed the
+// setting still gets its response.
+func TestTLS_RequirementEndsPlaintextStream(t *testing.T) {
+	var plain atomic.Bool
+	plain.Store(true)
+	hasChanged := make(chan struct{})
+	addr, _ := serveTLS(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			plain.Store(false)
+			close(hasChanged)
+			_, _ = io.WriteString(w, "changed")
+			return
+		}
+
+		_, _ = io.WriteString(w, "before")
+		_ = http.NewResponseController(w).Flush()
+		select {
+		case <-hasChanged:
+			_, _ = io.WriteString(w, "after")
+		case <-r.Context().Done():
+		}
+	}, &plain)
+
+	send := func(method, path string) *http.Response {
+		r := must.Get(http.NewRequestWithContext(t.Context(), method, "http://"+addr+path, nil))(t)
+		return must.Get((&http.Transport{}).RoundTrip(r))(t)
+	}
+	stream := send(http.MethodGet, "/v1/buckets/b/changes")
+	defer stream.Body.Close() //nolint:errcheck // read-only
+	change := send(http.MethodPut, "/v1/cluster/settings")
+	defer change.Body.Close() //nolint:errcheck // read-only
+
+	if body, err := io.ReadAll(change.Body); string(body) != "changed" || err != nil {
+		t.Errorf("the change got %q, %v; want its response", body, err)
+	}
+	if body, err := io.ReadAll(stream.Body); string(body) != "before" || err == nil {
+		t.Errorf("the stream got %q, %v; want it to break after its first part", body, err)
+	}
+}
+
 // A response that is aborted by a write timeout looks truncated to the client, and not like a forged TLS record.
 func TestTLS_WriteTimeoutTruncatesResponse(t *testing.T) {
 	addr, config := serveTLS(t, func(w http.ResponseWriter, _ *http.Request) {
