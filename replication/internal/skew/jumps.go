@@ -65,6 +65,13 @@ func (m *Monitor) HasSteppedBackSince(since time.Time) bool {
 	return t.steppedBackAt.After(since)
 }
 
+// MayPeersLagStepBack reports whether the cluster time has jumped back so recently that other nodes may not have measured
+// that yet. Until they have, they consider deadlines as passed that are still ahead here.
+func (m *Monitor) MayPeersLagStepBack() bool {
+	const maxLag = probeTimeout + probeInterval + probeTimeout // a round of probes that is lost, and the next one
+	return m.HasSteppedBackSince(m.opts.Clock.Now().Add(-maxLag))
+}
+
 // EarliestWithin returns a lower bound on the cluster time during the last period, which must be less than a minute.
 // Anything with an earlier timestamp is really that old, even if all clocks have been stepped. The result is the zero
 // time until the node has run for that long.

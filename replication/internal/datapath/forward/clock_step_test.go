@@ -61,6 +61,83 @@ func TestStepBack_ForwardStaysExpired(t *testing.T) {
 	}
 }
 
+// The only candidate has not noticed the step yet, so it rejects every copy as expired. That must not earn it a copy that
+// lasts for the whole timeout, for which the put would have to wait once that copy is lost.
+func TestStepBack_LaggingCoordinatorGetsNoLongerCopy(t *testing.T) {
+	nodetest.RunWithLatency(t, 4, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		n := p[3]
+		opts := request.WriteOptions{Strict: request.On, Timeout: nodetest.LongTimeout}
+		must.Do(t, n.PutRetried(t, key, opts)) // opens the connections
+		defer p[0].Machine.Hold(message.MethodPing).Release()
+		stepBackAtOnce(p)
+		c.IsolateAndMarkDown(n, p[1], p[2])
+
+		// The first copy is rejected, and the second is lost.
+		began := time.Now()
+		rejected := n.Machine.Hold(message.MethodForward)
+		result := make(chan error, 1)
+		go func() { result <- n.PutRetried(t, key, opts) }()
+		rejected.Await()
+		rejected.PassLaterCalls()
+		lost := n.Machine.Hold(message.MethodForward)
+		defer lost.Release()
+		rejected.Release()
+		lost.Await()
+		lost.PassLaterCalls()
+		c.Disconnect(p[0], p[1:]...)
+		c.Reconnect(n, p[1], p[2])
+
+		must.Do(t, <-result)
+		if took := time.Since(began); took > 3*request.DefaultTimeout {
+			t.Errorf("the put took %v, want at most 3s", took)
+		}
+	})
+}
+
+// A put with a long timeout succeeds once its only candidate has noticed the step too.
+func TestStepBack_LaggingCoordinatorCatchesUp(t *testing.T) {
+	nodetest.RunWithLatency(t, 4, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		n := p[3]
+		probes := p[0].Machine.Hold(message.MethodPing)
+		stepBackAtOnce(p)
+		c.IsolateAndMarkDown(n, p[1], p[2])
+
+		time.AfterFunc(2*time.Second, probes.Release)
+		must.Do(t, n.PutRetried(t, key, request.WriteOptions{Strict: request.On, Timeout: 10 * time.Second}))
+	})
+}
+
+// A put begins after the step, on a sender that has not noticed it yet, so the deadline of its lost copy is too late by
+// the size of the step. The put must wait for that deadline, because the coordinator still applies the copy until then.
+func TestStepBack_LaggingSenderAwaitsItsCopy(t *testing.T) {
+	nodetest.RunWithLatency(t, 4, ring.PolicyLWW, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		n := p[3]
+		probes := n.Machine.Hold(message.MethodPing)
+		stepBackAtOnce(p)
+
+		// The sender notices the step while the copy is in transit.
+		lost := n.Machine.Hold(message.MethodForward)
+		result := make(chan error, 1)
+		go func() { result <- n.PutRetried(t, key, request.WriteOptions{Timeout: time.Minute}) }()
+		lost.Await()
+		lost.PassLaterCalls()
+		probes.Release()
+
+		time.Sleep(-stepBack / 2)
+		if len(result) > 0 {
+			t.Errorf("the put returned %v while its copy could still be applied", <-result)
+			return
+		}
+
+		time.Sleep(-stepBack/2 + 2*request.DefaultTimeout)
+		if len(result) == 0 {
+			t.Error("the put has outlasted its copy")
+		}
+		must.Do(t, <-result)
+		expectNotApplied(t, p[0], key, lost.Release)
+	})
+}
+
 // stepBackAtOnce is Cluster.StepAllClocks without the wait for a periodic measurement, during which calls would time out.
 func stepBackAtOnce(nodes []*nodetest.Node) {
 	for _, n := range nodes {

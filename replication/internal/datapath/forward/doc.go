@@ -108,7 +108,8 @@
 //     Any other coordinator keeps its share of the whole timeout, because a failover would add to an overload. If it
 //     reports that a conditional write has expired, it receives the write once more, with that share. The last
 //     candidate, which may be the only one, also gets only the budget at first, because no other success could be
-//     acknowledged until its copy had expired. Only its own report of that expiry earns it the rest of the timeout.
+//     acknowledged until its copy had expired. Only its own report of that expiry earns it the rest of the timeout,
+//     unless the cluster time has just stepped back. It may then not have noticed that yet, so the sender retries.
 //
 //  10. Lossy links. A node whose links lose packets passes enough probes to stay up, and would delay every retry alike.
 //     After an unanswered attempt, a write therefore tries its coordinator last if the round trip to that node varies
