@@ -196,7 +196,8 @@ func TestLiveness_WrongClock(t *testing.T) {
 	}
 }
 
-// A step back of the cluster time excuses a write that was in flight, and only for as long as the step.
+// A step back of the cluster time excuses a write that began before its node had to notice it, and only for as long
+// as the step.
 func TestLiveness_ClocksStepBack(t *testing.T) {
 	clocks := func(nodes int, from, to, offset float64) (faults []evidence.Fault) {
 		for i := range nodes {
@@ -215,7 +216,9 @@ func TestLiveness_ClocksStepBack(t *testing.T) {
 		"clocks fall behind":            {clocks(5, 101, 200, -37), history.Put, 120, checker.Valid},
 		"in time after a short step":    {clocks(5, 90, 101, 2), history.Put, 108, checker.Valid},
 		"late after a short step":       {clocks(5, 90, 101, 2), history.Put, 108.1, checker.Invalid},
-		"step before the call":          {clocks(5, 90, 99.9, 37), history.Put, 106, checker.Invalid},
+		"step before the call":          {clocks(5, 90, 94.9, 37), history.Put, 106, checker.Invalid},
+		"step that may be unnoticed":    {clocks(5, 90, 95, 37), history.Put, 120, checker.Valid},
+		"late after an unnoticed step":  {clocks(5, 90, 99, 2), history.Put, 107.1, checker.Invalid},
 		"step when it was late already": {clocks(5, 90, 105.1, 37), history.Put, 120, checker.Invalid},
 		"step forward":                  {clocks(5, 101, 200, 37), history.Put, 106, checker.Invalid},
 		"minority of the clocks":        {clocks(2, 90, 101, 37), history.Put, 106, checker.Invalid},

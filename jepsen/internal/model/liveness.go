@@ -23,6 +23,9 @@ const (
 	// out, the caller then backs off, and an update needs a timeout each for its read and its write.
 	CallBound = request.DefaultTimeout + maxRetryDelay + 2*request.DefaultTimeout
 
+	// stepNoticeDelay is how long a node can keep the old cluster time after most clocks have stepped back.
+	stepNoticeDelay = 5 * time.Second
+
 	// windowStep is the precision with which the checker finds the time at which a call first had its nodes.
 	windowStep = 100 * time.Millisecond
 )
@@ -105,11 +108,12 @@ func (m *Model) findWindow(call *Call) (since time.Duration, exemption allowance
 
 // awaitsClocks reports whether a write may have spent part of a window waiting for the cluster time to make up for a step
 // back. A write that has failed over is acknowledged only after the deadline of its first copy, which is in cluster time.
-// A call that begins after the step has no such deadline.
+// A call that begins once its node has noticed the step has no such deadline.
 func (m *Model) awaitsClocks(call *Call, window Request) bool {
 	delaysWindow := func(step time.Duration) bool {
 		back := m.clusterOffset(step-1) - m.clusterOffset(step)
-		return back > 0 && call.Began <= step && step <= window.Ended && window.Began < step+back
+		mayUseOldTime := call.Began <= step+stepNoticeDelay
+		return back > 0 && mayUseOldTime && step <= window.Ended && window.Began < max(step, call.Began)+back
 	}
 	return call.Ops[0].F != history.Get && slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
 		return f.Offset != 0 && (delaysWindow(f.From) || delaysWindow(f.To))
