@@ -91,6 +91,32 @@ func TestRevisit_OthersRestart(t *testing.T) {
 	}
 }
 
+// A call that revisits a node waits for as long as that node's Retry-After asks, less the jitter.
+func TestRevisit_HonorsRetryAfter(t *testing.T) {
+	const retryAfter, length = 4 * time.Second, 20 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), longTimeout)
+		defer cancel()
+
+		outage := &rackOutage{end: time.Now().Add(length), fail: func(w http.ResponseWriter) {
+			body, _ := problem.Encode(problem.Of(henge.ErrNotReady))
+			w.Header().Set("Content-Type", problem.ContentType)
+			w.Header().Set("Retry-After", fmt.Sprint(retryAfter.Seconds()))
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = w.Write(body) // the client notices a failure
+		}}
+		_, err := outage.openBucket(t, 0).Get(ctx, "k", henge.ReadOptions{})
+		if err != nil || time.Since(outage.end) > retryAfter {
+			t.Errorf("the get returned %v, %v after the restart", err, time.Since(outage.end))
+		}
+
+		// The first 16 attempts are hedges.
+		if got, want := outage.otherAttempts.Load(), int32(16+2*length/(retryAfter/2)); got > want {
+			t.Errorf("the restarting nodes had %d attempts, want at most %d", got, want)
+		}
+	})
+}
+
 // If no node returns, the error of a call lists a bounded number of attempts, and Options.Attempts limits those sent.
 func TestRevisit_OutageOutlastsCall(t *testing.T) {
 	for _, limit := range []int{0, 12} {
