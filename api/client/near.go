@@ -39,7 +39,8 @@ type Near struct {
 	done sync.WaitGroup
 }
 
-// nearAuthRetryDelay is how long a cache waits before it reopens a feed whose token was rejected.
+// nearAuthRetryDelay is how long a cache waits before it reopens a feed after a rejected token or an unverifiable
+// certificate.
 const nearAuthRetryDelay = 10 * time.Second
 
 // Near returns a cached view of the bucket. The caller must close it.
@@ -93,7 +94,7 @@ func (n *Near) followChanges(ctx context.Context) {
 	for {
 		err := f.run(ctx)
 		n.near.Disable(err)
-		denied := errors.Is(err, request.ErrUnauthenticated) || errors.Is(err, request.ErrForbidden)
+		denied := errors.Is(err, request.ErrUnauthenticated) || errors.Is(err, request.ErrForbidden) || isClusterUntrusted(err)
 		if !denied || n.c.sleep(ctx, n.c.jitter(nearAuthRetryDelay)) != nil {
 			return
 		}
