@@ -5,6 +5,31 @@ const DEFAULT_IDLE_TIME = 4000
 const MAX_IDLE_TIME = 10_000
 
 /**
+ * Returns the dispatcher of Node.js's fetch, which the application may have replaced, for a version of its interface.
+ * @param {number} version
+ */
+const globalDispatcher = version => Reflect.get(globalThis, Symbol.for(`undici.globalDispatcher.${version}`))
+
+const HTTP1_DISPATCHER = {
+  /**
+   * @param {object} options
+   * @param {object} handler It has the older interface if a library has replaced the global fetch with an older one.
+   */
+  dispatch: (options, handler) => globalDispatcher('onRequestStart' in handler ? 2 : 1).dispatch({ ...options, allowH2: false }, handler),
+
+  get isMockActive() {
+    return globalDispatcher(2).isMockActive
+  },
+}
+
+/**
+ * Keeps the fetch of Node.js from using HTTP/2 with a proxy that offers it. Aborting a request would close only its stream,
+ * so all retries would use the same dead connection for up to two minutes.
+ * @param {RequestInit} [init]
+ */
+export const withoutHTTP2 = init => globalDispatcher(2) ? { ...init, dispatcher: HTTP1_DISPATCHER } : init
+
+/**
  * Estimates the connections to one URL. After a change of network they are all dead, and fetch would give the next of
  * them to each retry.
  */
