@@ -52,7 +52,7 @@
 //
 // A key is everything after "keys/", percent-decoded once. The server never cleans paths, so two slashes remain two
 // slashes. It rejects the path segments "." and "..", because clients and proxies remove them and would then address a
-// different key. A key that contains them can be sent with escaped slashes, as in "a%2F..%2Fb". Do not put a Server
-// behind http.ServeMux, which cleans paths by redirecting. If a client repeats the key in the Henge-Key header, the
-// server rejects a path that names a different key.
+// different key. A key that contains them can be sent with escaped slashes, as in "a%2F..%2Fb". If a client repeats
+// the key in the Henge-Key header, the server rejects a path that names a different key. Behind an http.ServeMux, which
+// cleans paths by redirecting, it requires that header in the writes of plain HTTP clients.
 package api

@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/http"
 	"sync/atomic"
 	"syscall"
 
@@ -24,6 +26,15 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 		}
 	}
 	return request.WithConnection(ctx, l.hungUp)
+}
+
+// ensureConnection marks a request from an http.Server without ConnContext as one that may have waited in a socket buffer,
+// so that a process pause counts against its timeout. A hangup is then detected only once net/http has noticed it.
+func ensureConnection(ctx context.Context) context.Context {
+	if ctx.Value(http.ServerContextKey) == nil || request.HasConnection(ctx) {
+		return ctx
+	}
+	return request.WithConnection(ctx, func() bool { return errors.Is(ctx.Err(), context.Canceled) })
 }
 
 // hangupDetector checks synchronously whether a client has closed its connection.
