@@ -88,7 +88,7 @@ const (
 	PolicyMerge    = ring.PolicyMerge    // JSON documents are merged field by field
 
 	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately
-	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole; the default
+	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole; the default of a bucket with a TTL
 )
 
 // Option values.

@@ -132,7 +132,7 @@ func TestConsole_KeyStates(t *testing.T) {
 		putValue(t, n1, bucket, "replaced", "old", all)
 		putValue(t, n1, bucket, "deleted", "old", all)
 	}
-	ensureBucket(t, n1, "baskets", henge.BucketChange{Policy: new("merge"), TTLScope: new("field")})
+	ensureBucket(t, n1, "baskets", henge.BucketChange{Policy: new("merge")})
 	edits := []henge.Edit{henge.Set("note", "ring twice"), henge.Set("code", "X"), henge.Expire("code", time.Hour), henge.Set("<b>", markup)}
 	for i := range 35 {
 		edits = append(edits, henge.Set(fmt.Sprintf("item%02d", i), i))

@@ -110,7 +110,7 @@ var expiringBuckets = map[string]henge.BucketSettings{
 	"siblings":       {},
 	"lww":            {Policy: henge.PolicyLWW},
 	"linearizable":   {Linearizable: true},
-	"field scope":    {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeField},
+	"field scope":    {Policy: henge.PolicyMerge},
 	"document scope": {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeDocument},
 }
 
@@ -168,10 +168,10 @@ func TestExpiries_EachKindOfBucket(t *testing.T) {
 
 // A document has one event, when its last field expires, and so has a key with siblings.
 func TestExpiries_LastFieldOrSibling(t *testing.T) {
-	for _, settings := range []henge.BucketSettings{{Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeField}, {Policy: henge.PolicySiblings}} {
-		t.Run(settings.Policy, func(t *testing.T) {
+	for _, policy := range []string{henge.PolicyMerge, henge.PolicySiblings} {
+		t.Run(policy, func(t *testing.T) {
 			withCluster(t, 3, func(t *testing.T, c *testCluster) {
-				sessions, consumer := c.createExpiring(settings)
+				sessions, consumer := c.createExpiring(henge.BucketSettings{Policy: policy})
 				absent, _ := sessions.Get(t.Context(), "k", henge.ReadOptions{})
 				for field, ttl := range map[string]time.Duration{"a": time.Second, "b": 6 * time.Second} {
 					options := henge.WriteOptions{TTL: ttl, Context: absent.Context}

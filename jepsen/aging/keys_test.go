@@ -41,12 +41,12 @@ var keyBuckets = map[string]henge.BucketSettings{
 	"plain":        {},
 	"redis":        {Policy: "lww"},
 	"linearizable": {Linearizable: true},
-	"documents":    {Policy: "merge", TTLScope: "field"},
+	"documents":    {Policy: "merge"},
 	"carts":        {Policy: "merge", TTLScope: "document"},
 
 	// Every pod coordinates the writes that it receives.
 	"nearest":           {Policy: "lww", Coordinator: "nearest"},
-	"nearest-documents": {Policy: "merge", TTLScope: "field", Coordinator: "nearest"},
+	"nearest-documents": {Policy: "merge", Coordinator: "nearest"},
 }
 
 var keyKinds = []keyKind{

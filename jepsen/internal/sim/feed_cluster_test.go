@@ -26,7 +26,7 @@ const (
 var feedBuckets = map[string]henge.BucketSettings{
 	"sib": {Policy: "siblings", Changes: true},
 	"lww": {Policy: "lww", Changes: true, Expiries: true},
-	"doc": {Policy: "merge", TTLScope: "field", Changes: true},
+	"doc": {Policy: "merge", Changes: true},
 	"lin": {Linearizable: true, Changes: true, Expiries: true},
 }
 

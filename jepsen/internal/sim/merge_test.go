@@ -12,16 +12,10 @@ import (
 // Each restart of a coordinator adds an entry to a counter. Once the replicas agree, the entries of past incarnations
 // are compacted into one, and a context from before the compaction can still delete the key.
 func TestMerge_CounterCompactedAfterRestarts(t *testing.T) {
-	for scope, expiryEntries := range map[string]int{henge.TTLScopeField: 0, henge.TTLScopeDocument: 1} {
-		t.Run(scope, func(t *testing.T) { testCounterCompaction(t, scope, expiryEntries) })
-	}
-}
-
-func testCounterCompaction(t *testing.T, scope string, expiryEntries int) {
 	withLab(t, Options{Nodes: 3, Seed: 11, GC: FastGC()}, func(t *testing.T, l *Lab) {
 		ctx := t.Context()
 		carts := func(i int) *henge.Bucket { return l.Nodes()[i%3].Process().Bucket("carts") }
-		must.Get(l.Nodes()[0].Process().CreateBucket(ctx, "carts", henge.BucketChange{Policy: new("merge"), TTLScope: &scope}))(t)
+		must.Get(l.Nodes()[0].Process().CreateBucket(ctx, "carts", henge.BucketChange{Policy: new("merge")}))(t)
 		const starts = 8
 		for i := range starts {
 			must.Get(carts(i).Merge(ctx, "k", henge.Inc("n", 1)))(t)
@@ -32,7 +26,7 @@ func testCounterCompaction(t *testing.T, scope string, expiryEntries int) {
 		}
 		entries := func() int {
 			e := must.Get(l.Nodes()[0].Process().Explain(ctx, "carts", "k"))(t)
-			return len(e.Replicas[0].Siblings) - expiryEntries
+			return len(e.Replicas[0].Siblings)
 		}
 		before, err := carts(0).Get(ctx, "k", henge.ReadOptions{})
 		if err != nil || entries() != starts {

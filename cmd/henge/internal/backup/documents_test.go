@@ -23,7 +23,6 @@ func TestRestore_FieldExpiry(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, dir := startCluster(t, 0, 0, 0), t.TempDir()
 				settings.Policy = new("merge")
-				settings.TTLScope = new("field")
 				must.Get(c.CreateBucket(t.Context(), "carts", settings))(t)
 				time.Sleep(time.Second)
 				merge := func(key string, edits ...request.Edit) {

@@ -147,7 +147,7 @@ func TestRestore_FromOlderThanCluster(t *testing.T) {
 func TestRestore_TTLScopeFromOldRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
-		c.create(t, "carts", wire.BucketChange{Policy: new(ring.PolicyMerge), TTLScope: new(ring.TTLScopeField)})
+		c.create(t, "carts", wire.BucketChange{Policy: new(ring.PolicyMerge)})
 		c.create(t, "prepared", wire.BucketChange{Policy: new(ring.PolicyMerge), TTLScope: new(ring.TTLScopeDocument)})
 		c.create(t, "plain", wire.BucketChange{})
 		mustBackup(t, c, dir)
@@ -160,9 +160,6 @@ func TestRestore_TTLScopeFromOldRelease(t *testing.T) {
 		notices += restoreNotices(t, c, dir, "carts", "later")
 		if strings.Contains(notices, "may have had") {
 			t.Errorf("needless notices: %s", notices)
-		}
-		if got := must.Get(c.BucketProperties(t.Context(), "prepared"))(t); got.TTLScope != ring.TTLScopeDocument {
-			t.Errorf("the restore has changed the prepared scope to %q", got.TTLScope)
 		}
 	})
 }

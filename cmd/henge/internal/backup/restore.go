@@ -291,9 +291,6 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 	}
 	r.warnOfOmittedSettings(p, h.Files[i])
 
-	if h.Files[i].mayLackTTLScope() {
-		p.settings.TTLScope = cmp.Or(p.settings.TTLScope, p.target.TTLScope) // the user may have set it after the warning
-	}
 	p.settings.Linearizable, p.maybeLinearizable = h.linearizability(i)
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
 	r.raiseMinorityQuorums(p)
