@@ -162,11 +162,7 @@ func (fc *framedConn) nextBatch(buffer []byte) []byte {
 // given ones is a protocol error. After any error, the caller must close the connection and call releaseChunks.
 func (fc *framedConn) readMessage(allowed ...frameKind) (frame, error) {
 	for {
-		b, err := readFrame(fc.in)
-		if err != nil {
-			return frame{}, err
-		}
-		f, err := decodeFrame(b)
+		f, err := readFrame(fc.in)
 		if err != nil {
 			return frame{}, err
 		}

@@ -99,8 +99,7 @@ func TestChunking_NoHeadOfLineBlocking(t *testing.T) {
 			t.Fatalf("on the other connection: %+v, %v", f.kind, err)
 		}
 		for chunks := 0; ; chunks++ {
-			b := must.Get(readFrame(bulk.in))(t)
-			f := must.Get(decodeFrame(b))(t)
+			f := must.Get(readFrame(bulk.in))(t)
 			if f.kind == kindCall {
 				if string(f.body) != "bulk" || chunks > 8 {
 					t.Errorf("after %d chunks got a call of %d bytes, want the small one early", chunks, len(f.body))

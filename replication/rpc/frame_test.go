@@ -144,3 +144,29 @@ func FuzzReadHello(f *testing.F) {
 		}
 	})
 }
+
+// A later call reuses the memory of a body only if the handler has released it.
+func TestRequest_ReleaseBody(t *testing.T) {
+	readCall := func(fill byte) *Request {
+		encoded := appendFrame(nil, &frame{kind: kindCall, body: bytes.Repeat([]byte{fill}, minPooledCall)})
+		f := must.Get(readFrame(bufio.NewReader(bytes.NewReader(encoded))))(t)
+		return &Request{Body: f.body, buffer: f.buffer}
+	}
+
+	// A sync.Pool may drop any one buffer.
+	kept := readCall('k')
+	seen := map[*byte]bool{}
+	const calls = 100
+	for range calls {
+		released := readCall('r')
+		seen[&released.Body[0]] = true
+		released.ReleaseBody()
+	}
+
+	if len(seen) == calls {
+		t.Errorf("none of %d calls has reused a released body", calls)
+	}
+	if bytes.Count(kept.Body, []byte("k")) != minPooledCall {
+		t.Errorf("a later call has overwritten a body that was not released: %.20q", kept.Body)
+	}
+}
