@@ -52,8 +52,8 @@ func TestCost_Budget(t *testing.T) {
 		}{
 			// Each replica writes the object and a record of the leaf log.
 			{"put", put, requestCost{allocations: 107, messages: 2, keysWritten: 6}},
-			{"get under a lease", get, requestCost{allocations: 15}},
-			{"quorum get", strictGet, requestCost{allocations: 37, messages: 1}},
+			{"get under a lease", get, requestCost{allocations: 13}},
+			{"quorum get", strictGet, requestCost{allocations: 36, messages: 1}},
 		} {
 			time.Sleep(time.Second) // leases are granted only some time after a start or a write
 			frame := encodeCall(t, nil, 1, true, &tc.call)
@@ -76,7 +76,7 @@ func TestCost_PutsOfUnit(t *testing.T) {
 
 	noAntiEntropy := func(o *henge.Options) { o.AntiEntropyInterval = -1 }
 	withClusterOptions(t, 3, noAntiEntropy, func(t *testing.T, c *testCluster) {
-		const puts, maxAllocations = 6, 36
+		const puts, maxAllocations = 6, 35
 		var frames []byte
 		for i, key := range keysCoordinatedBy(c.nodes[0], "key", puts) {
 			put := wire.Call{Op: wire.OpPut, Bucket: "default", Key: key, Value: make([]byte, 1024)}
