@@ -132,7 +132,7 @@ func (h *Health) Node(id ring.NodeID) Node {
 
 // Up reports whether a node is considered up. This node always is.
 func (h *Health) Up(id ring.NodeID) bool {
-	return id == h.opts.Self || h.Node(id).Up
+	return id == h.opts.Self || (*h.view.Load())[id].Up
 }
 
 // State returns request.HealthUp, HealthLeaving or HealthDown for a node.

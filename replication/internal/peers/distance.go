@@ -67,7 +67,7 @@ func (p *Peers) SortByProximity(ids []ring.NodeID) {
 // Distant returns those of the given nodes that are in another region.
 func (p *Peers) Distant(ids []ring.NodeID) (distant []ring.NodeID) {
 	for _, id := range ids {
-		if p.UnloadedDistance(id) > maxRegionDistance {
+		if id != p.self && p.UnloadedDistance(id) > maxRegionDistance {
 			distant = append(distant, id)
 		}
 	}

@@ -255,7 +255,8 @@ func (m *Monitor) offsetAt(c *clusterOffset, now time.Time) (offset time.Duratio
 	if c.at.IsZero() {
 		return 0, false // no peer's clock has been measured yet, so use the local clock as is
 	}
-	step, certain := m.stepSince(c.at, c.slept, now)
+	drift := wallClockDrift(c.at, now)
+	step, certain := m.stepIn(drift, c.slept)
 	if !certain {
 		// A forward jump of our wall clock is ambiguous here: it may be a clock step, which must be subtracted from the
 		// cached offset to cluster time, or a machine suspend, which must not, because that time really passed. We
@@ -263,7 +264,7 @@ func (m *Monitor) offsetAt(c *clusterOffset, now time.Time) (offset time.Duratio
 		// until the peers' clocks are measured again, which starts immediately.
 		step = min(step, 0)
 	}
-	return c.offset - step, wallClockDrift(c.at, now).Abs() > maxSlew
+	return c.offset - step, drift.Abs() > maxSlew
 }
 
 // Now returns the current cluster time, the median of the members' wall clocks.
@@ -282,19 +283,23 @@ func (m *Monitor) IsClusterTimeConfirmed() bool {
 
 // wallClockDrift returns how much further the wall clock advanced between two readings than the monotonic clock did.
 func wallClockDrift(from, to time.Time) time.Duration {
-	return to.Round(0).Sub(from.Round(0)) - to.Sub(from)
+	return time.Duration(to.UnixNano()-from.UnixNano()) - to.Sub(from)
 }
 
 // stepSince returns how far the local wall clock has been stepped between the readings at and now, which is negative
 // for a backward step. slept is the machine's total suspend time at the first reading. certain is true only if the
 // clock jumped forward and the OS reports suspend time, which is then excluded from the step.
 func (m *Monitor) stepSince(at time.Time, slept time.Duration, now time.Time) (step time.Duration, certain bool) {
-	step = wallClockDrift(at, now)
-	if step <= maxSlew {
-		return step, false // fast path: the wall clock has not jumped forward, so the machine's suspend time need not be read
+	return m.stepIn(wallClockDrift(at, now), slept)
+}
+
+// stepIn is stepSince for the result of wallClockDrift.
+func (m *Monitor) stepIn(drift, slept time.Duration) (step time.Duration, certain bool) {
+	if drift <= maxSlew {
+		return drift, false // fast path: the wall clock has not jumped forward, so the machine's suspend time need not be read
 	}
 	total, certain := clock.Slept(m.opts.Clock)
-	return step - (total - slept), certain
+	return drift - (total - slept), certain
 }
 
 // maxSlew is how far the wall clock may drift from the monotonic clock before we consider it to have been stepped. Time
