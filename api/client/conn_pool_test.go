@@ -379,7 +379,7 @@ func TestFrames_IDWraparound(t *testing.T) {
 	l.node = &nodePool{endpoint: at, open: map[*frameConn]struct{}{l: {}}, shared: l}
 	c.pool.nodes[at] = l.node
 	for range 3 {
-		x := c.newFrameCall(t.Context(), &operation{call: &wire.Call{Op: wire.OpGet}}, c.seeds[0], attemptParams{left: time.Second})
+		x := c.newFrameCall(t.Context(), &operation{call: &wire.Call{Op: wire.OpGet}}, c.seeds[0], attemptParams{left: time.Second}, new(frameCall))
 		if x == nil {
 			t.Fatal("the request was not framed")
 		}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
@@ -14,11 +15,36 @@ import (
 
 // This file encodes an operation on a key for each transport. Its attempts can use both, so they must mean the same.
 
-// keyOperation holds an operation together with what it points to, so that all of it takes one allocation.
+// keyOperation holds an operation together with everything that its first attempt needs.
 type keyOperation struct {
 	operation
-	message    wire.Call
-	firstTried [1]*nodeHealth // backs nodePlan.tried
+	message      wire.Call
+	firstTried   [1]*nodeHealth // backs nodePlan.tried
+	state        call
+	firstAttempt [1]attemptState // backs call.attempts
+	firstFrame   frameCall
+}
+
+// keyOperationPool holds the operations that have ended with an attempt on the caller's goroutine. Any other may still have
+// attempts in the background. It saves two thirds of the bytes that a get of 1 KiB allocates.
+var keyOperationPool = sync.Pool{New: func() any { return new(keyOperation) }}
+
+// release ends the use of a reply and of its operation. What was decoded from the reply stays valid.
+func (r *reply) release() {
+	if op := r.reusable; op != nil {
+		*op = keyOperation{}
+		keyOperationPool.Put(op)
+	}
+}
+
+// newCall returns the state with which Client.do begins, and the memory for a framed attempt, if it can make one.
+func (o *operation) newCall() (*call, *frameCall) {
+	if o.memory == nil {
+		return new(call), nil
+	}
+
+	o.memory.state.attempts = o.memory.firstAttempt[:0]
+	return &o.memory.state, &o.memory.firstFrame
 }
 
 // checkKey validates the bucket name and key locally, to save a round trip.
@@ -26,13 +52,16 @@ func (b *Bucket) checkKey(key string) error {
 	return cmp.Or(request.CheckBucket(b.name), request.CheckKey(key))
 }
 
-// newKeyOp returns an operation on a key, whose call and method the caller must complete.
+// newKeyOp returns an operation on a key, whose call and method the caller must complete. It can be run only once.
 func (b *Bucket) newKeyOp(opName, key string, timeout time.Duration) (*operation, error) {
 	if err := cmp.Or(b.checkKey(key), checkTimeout(timeout)); err != nil {
 		return nil, err
 	}
 
-	op := &keyOperation{name: opName, bucket: b.name, key: key, timeout: timeout, hedgeDelay: hedgeDelayFor(timeout), atCoordinator: b.atCoordinator}
+	op := keyOperationPool.Get().(*keyOperation) //nolint:errcheck // the pool contains only this type
+	op.operation = operation{
+		name: opName, bucket: b.name, key: key, timeout: timeout, hedgeDelay: hedgeDelayFor(timeout), atCoordinator: b.atCoordinator, memory: op,
+	}
 	op.message.Bucket = b.name
 	op.message.Key = key
 	op.call = &op.message

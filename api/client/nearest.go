@@ -51,13 +51,15 @@ func (cl *call) measureReplicas(began time.Duration) {
 	if !cl.reordered && now-began <= nearestMargin || !cl.topo.mayUseNearest(cl.op) {
 		return
 	}
+
+	c := cl.c // the pings outlive cl; see keyOperationPool
 	for _, n := range cl.replicas {
 		interval := pingInterval
 		if !n.wasPinged.Load() {
 			interval = firstPingInterval
 		}
 		if due := n.pingDue.Load(); due <= int64(now) && n.pingDue.CompareAndSwap(due, int64(now+interval)) {
-			cl.c.goTracked(func() { n.recordPing(cl.c.ping(n)) })
+			c.goTracked(func() { n.recordPing(c.ping(n)) })
 		}
 	}
 }

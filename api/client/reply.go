@@ -16,6 +16,8 @@ type reply struct {
 	status int
 	framed *wire.Reply // nil for an HTTP response, which has the fields below instead
 
+	reusable *keyOperation // contains the reply, if nothing else refers to its operation; see release
+
 	header http.Header
 	body   []byte
 	size   int64 // Content-Length, or -1

@@ -84,7 +84,11 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	if shed.IsRenewal(ctx) {
 		o.lane = laneRenewals
 	}
-	cl := &call{c: c, op: o, deadline: o.end, nodePlan: &o.plan}
+	cl, firstFrame := o.newCall()
+	cl.c = c
+	cl.op = o
+	cl.deadline = o.end
+	cl.nodePlan = &o.plan
 	cl.offset = c.callCount.Add(1)
 	if o.hasDeadline && ctxDeadline.Before(o.end) {
 		cl.deadline = ctxDeadline
@@ -101,8 +105,9 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	defer cl.measureReplicas(cl.attempts[0].began)
 
 	// Most calls end with their first attempt, which runs on this goroutine and needs no context or channel.
-	x := c.newFrameCall(ctx, o, n, cl.attempts[0].attemptParams)
+	x := c.newFrameCall(ctx, o, n, cl.attempts[0].attemptParams, firstFrame)
 	if r := cl.tryInline(ctx, n, x); r != nil {
+		r.reusable = o.memory
 		return r, nil
 	}
 
@@ -259,9 +264,10 @@ func (cl *call) pingAny(ctx context.Context, nodes []*node) *node {
 	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, cl.timeLeft()/4))
 	defer cancel()
 
+	c := cl.c // the slower pings outlive cl; see keyOperationPool
 	results := make(chan attemptResult, len(nodes))
 	for i, n := range nodes {
-		if !cl.c.goTracked(func() { results <- attemptResult{index: i, err: cl.c.pingOnce(pingCtx, n)} }) {
+		if !c.goTracked(func() { results <- attemptResult{index: i, err: c.pingOnce(pingCtx, n)} }) {
 			return n // startAttempt reports that the client is closed
 		}
 	}
@@ -281,7 +287,7 @@ func (cl *call) pingAny(ctx context.Context, nodes []*node) *node {
 // startResend runs the last entry of cl.attempts, which follows a rejection by a busy node. Unlike other retries it has
 // no reason to distrust the pooled connections, which cost that node less.
 func (cl *call) startResend(n *node) error {
-	x := cl.c.newFrameCall(cl.ctx, cl.op, n, cl.attempts[len(cl.attempts)-1].attemptParams)
+	x := cl.c.newFrameCall(cl.ctx, cl.op, n, cl.attempts[len(cl.attempts)-1].attemptParams, new(frameCall))
 	return cl.startAttempt(n, x)
 }
 

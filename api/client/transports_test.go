@@ -414,3 +414,27 @@ func TestTransports_ReturnNeedsReadRight(t *testing.T) {
 		}
 	})
 }
+
+// The client reuses the memory of a framed call, which must not change the results of earlier ones.
+func TestFrames_ResultsOutliveLaterCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		framed := dialBothTransports(t, openNode(t).Handler(), func(*client.Options) {})[1]
+		framed.warmUp(t)
+
+		var puts, gets []keyResult
+		for i := range 20 {
+			key := fmt.Sprint("key", i)
+			put := keyRequest{op: "put", key: key, value: key, write: request.WriteOptions{Return: true}}
+			puts = append(puts, framed.send(t.Context(), t, "b", put))
+			gets = append(gets, framed.send(t.Context(), t, "b", keyRequest{op: "get", key: key}))
+		}
+
+		for i := range puts {
+			want := fmt.Sprint("key", i)
+			returned, read := puts[i].Receipt.Value, gets[i].Value
+			if string(returned.Latest()) != want || string(read.Latest()) != want || read.ETag != returned.ETag {
+				t.Errorf("the put of %s has returned %+v, and its get %+v", want, returned, read)
+			}
+		}
+	})
+}
