@@ -3,10 +3,12 @@ package process
 import (
 	"bytes"
 	"os"
+	"reflect"
 	"runtime"
 	"runtime/debug"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -29,6 +31,28 @@ func UseHugePages() {
 
 	// A huge page is resident as a whole even if Go has released part of it, so stay well below the limit.
 	adviseHeap(int(min(debug.SetMemoryLimit(-1)/4*3, maxHugePageBytes)))
+	collapseText()
+}
+
+// collapseText maps the program's code with huge pages, because a request runs functions on hundreds of small ones. That
+// saves about 4% of a get's CPU in a virtual machine. It needs Linux 6.1 and a file system that supports it, and after any
+// failure the code just keeps its small pages.
+func collapseText() {
+	self, err := procfs.Self()
+	if err != nil {
+		return
+	}
+	mappings, err := self.ProcMaps()
+	if err != nil {
+		return
+	}
+
+	address := reflect.ValueOf(UseHugePages).Pointer()
+	for _, m := range mappings {
+		if m.StartAddr <= address && address < m.EndAddr {
+			_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.StartAddr, m.EndAddr-m.StartAddr, unix.MADV_COLLAPSE)
+		}
+	}
 }
 
 // adviseHeap grows the heap's address range by size bytes without touching them, marks them for huge pages and frees
