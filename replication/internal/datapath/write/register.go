@@ -146,6 +146,10 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 	if err := wp.beginLocalWrite(ctx, r.route, local); err != nil {
 		return err
 	}
+	if request.HungUp(ctx) {
+		return ErrClientDisconnected
+	}
+
 	local.proposer = *r.proposer
 	r.seqNum = wp.registerLocks.proposals.Add(1) // before any vote is cast
 	b := r.proposer.Ballot().Stamp
