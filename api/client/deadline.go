@@ -100,13 +100,15 @@ func (p attemptParams) retryAge(o *operation) time.Duration {
 	return max(time.Since(o.firstSent)+p.suspended, 1)
 }
 
+func (c *Client) sendsDeadline(o *operation) bool { return o.writesKeys() && c.maxAttempts > 1 }
+
 // newAttempt returns the state of an attempt that is about to be sent to n.
 func (cl *call) newAttempt(n *node) attemptState {
 	now := cl.c.now()
 	t := attemptState{
 		node: n, maxSample: cl.maxSample(),
 		began: now, left: cl.timeLeft(), isRetry: cl.op.isRetry || cl.mayHaveWritten(),
-		sendsDeadline: cl.op.writesKeys() && cl.c.maxAttempts > 1,
+		sendsDeadline: cl.c.sendsDeadline(cl.op),
 	}
 
 	reading := &n.clock

@@ -93,6 +93,22 @@ func TestHandler_BehindServeMux(t *testing.T) {
 	})
 }
 
+// A client without retries sends no deadlines, by which the handler could tell it from a plain HTTP client.
+func TestHandler_SingleAttemptBehindServeMux(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mux := http.NewServeMux()
+		mux.Handle("/v1/", openMountedNode(t, clock.System{}).Handler())
+		plain := httptest.NewTestServer(t, mux).Client()
+
+		c := must.Get(client.New(client.Options{URLs: []string{"http://localhost"}, Pinned: true, HTTP: plain, Attempts: 1}))(t)
+		defer c.Close()
+		for _, key := range []string{"plain", "a/b", "a//b"} {
+			must.Get(c.Bucket("default").Put(t.Context(), key, []byte("v"), henge.WriteOptions{}))(t)
+			must.Get(c.Bucket("default").Delete(t.Context(), key, henge.WriteOptions{}))(t)
+		}
+	})
+}
+
 // Routers such as chi also set the pattern of a request, but do not clean its path.
 func TestHandler_BehindOtherRouter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
