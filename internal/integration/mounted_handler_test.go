@@ -40,7 +40,8 @@ func openMountedNode(t *testing.T, c clock.Clock) *henge.Node {
 func putPlain(t *testing.T, c *http.Client, key string) int {
 	t.Helper()
 	put := must.Get(http.NewRequest(http.MethodPut, "http://localhost/v1/buckets/default/keys/"+key, strings.NewReader("v")))(t)
-	response := must.Get(c.Do(put))(t)
+	response, err := c.Do(put)
+	must.Do(t, err)
 	must.Do(t, response.Body.Close())
 	return response.StatusCode
 }
@@ -77,7 +78,7 @@ func TestHandler_BehindServeMux(t *testing.T) {
 
 		// Henge's clients keep working.
 		c := must.Get(client.New(client.Options{URLs: []string{"http://localhost"}, Pinned: true, HTTP: plain}))(t)
-		defer c.Close()
+		defer func() { must.Do(t, c.Close()) }()
 		must.Get(c.CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
 		for _, bucket := range []string{"default", "stock"} {
 			for _, key := range []string{"plain", "a//b"} {
@@ -101,7 +102,7 @@ func TestHandler_SingleAttemptBehindServeMux(t *testing.T) {
 		plain := httptest.NewTestServer(t, mux).Client()
 
 		c := must.Get(client.New(client.Options{URLs: []string{"http://localhost"}, Pinned: true, HTTP: plain, Attempts: 1}))(t)
-		defer c.Close()
+		defer func() { must.Do(t, c.Close()) }()
 		for _, key := range []string{"plain", "a/b", "a//b"} {
 			must.Get(c.Bucket("default").Put(t.Context(), key, []byte("v"), henge.WriteOptions{}))(t)
 			must.Get(c.Bucket("default").Delete(t.Context(), key, henge.WriteOptions{}))(t)
