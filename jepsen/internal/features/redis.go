@@ -256,6 +256,12 @@ func sendTransaction(c *session) {
 	commands, ops := c.drawCommands()
 	commands = slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})
 
+	// The SETs that follow a GET of their key are an atomic update, which needs a majority of the primaries.
+	for _, o := range ops {
+		followsRead := o.Follows != nil && (o.Follows.F == history.Get || o.Follows.IsAtomic)
+		o.IsAtomic = o.F == history.Put && followsRead
+	}
+
 	// Each command has a reply, and that of EXEC is an array with one element per queued command.
 	c.sendCommands(commands, ops, len(commands))
 }
