@@ -120,12 +120,14 @@ func TestSlowReads_OneSlowerDisk(t *testing.T) {
 		miss   time.Duration // on all disks, at first
 		delays func() time.Duration
 		within time.Duration
+		// A node steps aside only while the others are faster, so a limit as short as their misses needs those to end.
+		othersRecover bool
 	}{
-		"all reads":          {5 * ms, always(20 * ms), steadyDelay - time.Second},
-		"only misses":        {5 * ms, missOneInTen(7, 200*ms), 15 * time.Second},
-		"among slow misses":  {100 * ms, always(150 * ms), 15 * time.Second},
-		"stuck":              {5 * ms, always(3 * time.Second), 500 * ms},
-		"stuck after misses": {100 * ms, always(3 * time.Second), time.Second},
+		"all reads":          {5 * ms, always(20 * ms), steadyDelay - time.Second, false},
+		"only misses":        {5 * ms, missOneInTen(7, 200*ms), 15 * time.Second, false},
+		"among slow misses":  {100 * ms, always(150 * ms), 15 * time.Second, false},
+		"stuck":              {5 * ms, always(3 * time.Second), 500 * ms, false},
+		"stuck after misses": {100 * ms, always(3 * time.Second), time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPageCaches(t, tc.miss, func(t *testing.T, l *sim.Lab, disks []*readDelayDisk) {
@@ -139,6 +141,10 @@ func TestSlowReads_OneSlowerDisk(t *testing.T) {
 				})
 				time.Sleep(healthy)
 
+				if tc.othersRecover {
+					disks[0].setDelay(0)
+					disks[1].setDelay(0)
+				}
 				faulty := disks[2]
 				faulty.setDelays(tc.delays)
 				began := time.Now()
