@@ -94,7 +94,7 @@ func TestHandler_BehindServeMux(t *testing.T) {
 	})
 }
 
-// A client without retries sends no deadlines, by which the handler could tell it from a plain HTTP client.
+// A client without retries sends no deadlines, by which the handler could distinguish it from a plain HTTP client.
 func TestHandler_SingleAttemptBehindServeMux(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mux := http.NewServeMux()

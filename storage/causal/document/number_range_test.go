@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A put compares numbers exactly, also where a float64 cannot tell them apart.
+// A put compares numbers exactly, also where a float64 cannot distinguish them.
 func TestReplace_NumbersBeyondFloatPrecision(t *testing.T) {
 	for _, tc := range []struct{ read, put, want string }{
 		{"9007199254740993", "9007199254740993.0", "0"},

@@ -116,7 +116,7 @@ func TestSearch_PutsOfHiddenAndExpiredValues(t *testing.T) {
 	n.report(2)
 }
 
-// The history tells two paths apart although they have the same CRC-32.
+// The history distinguishes two paths although they have the same CRC-32.
 func TestReplace_PathsWithEqualCRC(t *testing.T) {
 	for _, verb := range []string{"inc", "set"} {
 		s := snapshot{actor: 1}.mustWrite(t, `{"set":{"k":0}}`, `{"`+verb+`":{"buckeroo":1,"plumless":2}}`)

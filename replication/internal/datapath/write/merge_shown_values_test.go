@@ -46,7 +46,7 @@ func TestMerge_PutAfterExpiry(t *testing.T) {
 	}
 }
 
-// A counter hides an older string, and others then drop both. The history cannot tell which of the two a client has read.
+// A counter hides an older string, and others then drop both. The history does not show which of the two a client has read.
 func TestMerge_PutOfHiddenValue(t *testing.T) {
 	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
 		key, p := c.CreateBucketAndKey(t, ring.PolicyMerge)
