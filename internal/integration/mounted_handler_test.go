@@ -94,6 +94,22 @@ func TestHandler_BehindServeMux(t *testing.T) {
 	})
 }
 
+// A mux also redirects to a pattern that matches only one segment of a key.
+func TestHandler_BehindServeMuxRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := openMountedNode(t, clock.System{})
+		mux := http.NewServeMux()
+		mux.Handle("PUT /v1/buckets/{bucket}/keys/{key}", node.Handler())
+
+		if status := putPlain(t, httptest.NewTestServer(t, mux).Client(), "/a"); status != http.StatusBadRequest {
+			t.Errorf("the redirected put got the status %d, want 400", status)
+		}
+		if _, err := node.Bucket("default").Get(t.Context(), "a", henge.ReadOptions{}); !errors.Is(err, henge.ErrNotFound) {
+			t.Errorf("the get of the cleaned key returned %v, want %v", err, henge.ErrNotFound)
+		}
+	})
+}
+
 // A client without retries sends no deadlines, by which the handler could distinguish it from a plain HTTP client.
 func TestHandler_SingleAttemptBehindServeMux(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
