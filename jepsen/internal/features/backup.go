@@ -19,6 +19,7 @@ type restorePoint struct {
 	at      time.Time
 	backup  *model.Operation
 	buckets []string // those that the model checks
+	doubt   error    // the backup's ErrDoubtful, or nil
 }
 
 // restoredSuffix separates the name of a restored bucket from its number.
@@ -57,10 +58,12 @@ func (w *Workload) backUp(r *rand.Rand) *model.Operation {
 	}
 
 	var point backup.Point
+	var doubt error
 	o := w.runBackupCommand(r, "", func(p Process) (err error) {
 		point, err = backup.Create(w.ctx, p.Backups(), w.BackupDir, backup.Options{Buckets: buckets, Notify: w.logBackupNotice})
 		if errors.Is(err, backup.ErrDoubtful) { // it still has what a majority has acknowledged, which the model checks
 			w.logBackupNotice(err.Error())
+			doubt = err
 			return nil
 		}
 		return err
@@ -68,7 +71,8 @@ func (w *Workload) backUp(r *rand.Rand) *model.Operation {
 
 	if o.IsOK() {
 		o.Detail = fmt.Sprintf("restore point %v, incremental: %v", w.ExpiryOf(point.Time), point.Incremental)
-		w.restorePoints = append(w.restorePoints, restorePoint{point.Time, o, checked})
+		w.restorePoints = append(w.restorePoints, restorePoint{point.Time, o, checked, doubt})
+		w.cluster.SawIf(doubt != nil, "a backup was doubtful")
 		w.cluster.SawIf(len(point.Incremental) > 0, "an incremental backup was taken")
 	}
 	return o
@@ -96,7 +100,12 @@ func restoreBackups(w *Workload, r *rand.Rand) {
 		return
 	}
 
-	for i, point := range append(points, w.restorePoints[len(w.restorePoints)-1]) {
+	final := w.restorePoints[len(w.restorePoints)-1]
+	if final.doubt != nil {
+		w.AddAnomaly("backups", last, "a backup is doubtful after the faults have ended: %v", final.doubt)
+	}
+
+	for i, point := range append(points, final) {
 		for _, bucket := range point.buckets {
 			target := fmt.Sprint(bucket, restoredSuffix, i)
 			if o := w.restore(r, point, bucket, target); !o.IsOK() {
