@@ -18,9 +18,17 @@ func TestTrim_RemovalInFlightDuringSecondRound(t *testing.T) {
 	nearestBucket := fieldsBucket
 	nearestBucket.Coordinator = ring.CoordinatorNearest
 
-	for name, bucket := range map[string]ring.Bucket{"first replica": fieldsBucket, "nearest": nearestBucket} {
+	for name, tc := range map[string]struct {
+		bucket ring.Bucket
+		level  int
+	}{
+		"first replica":  {fieldsBucket, ring.Level},
+		"nearest":        {nearestBucket, ring.Level},
+		"previous level": {nearestBucket, ring.MinLevel}, // whose removals leave no record of the reset
+	} {
 		t.Run(name, func(t *testing.T) {
-			runWithKey(t, withQuorumsOfOne(bucket), func(t *testing.T, c keyCluster) {
+			runWithKey(t, withQuorumsOfOne(tc.bucket), func(t *testing.T, c keyCluster) {
+				c.HoldLevel(t, tc.level)
 				options := request.WriteOptions{W: request.All, TTL: time.Hour}
 				c.incrementAcrossRestarts(t, 18, time.Hour)
 				for range 8 { // evict the increments from the recent operations

@@ -1,8 +1,10 @@
 package placement
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -20,5 +22,16 @@ func TestList_FarthestOfQuorum(t *testing.T) {
 		if got := p.FarthestOfQuorum(tc.quorum); got != tc.want {
 			t.Errorf("%s: got node %d, want %d", name, got, tc.want)
 		}
+	}
+}
+
+// A fallback lacks the key, so it coordinates only after the last replica.
+func TestList_FallbacksCoordinateLast(t *testing.T) {
+	const fallback ring.NodeID = 4
+	p := List{Replicas: []ring.NodeID{3, 1, 2}, Disks: new(peers.DiskView)}
+
+	got := slices.SortedStableFunc(slices.Values([]ring.NodeID{fallback, 1, 2, 3}), p.CompareCoordinators)
+	if want := []ring.NodeID{3, 1, 2, fallback}; !slices.Equal(got, want) {
+		t.Errorf("the order is %v, want %v", got, want)
 	}
 }

@@ -152,3 +152,32 @@ func TestMerge_CallsPerIncrement(t *testing.T) {
 		})
 	}
 }
+
+// The concurrent increments of a key share their reads. The number of calls does not show that, because the reads of
+// different requests also share their messages.
+func TestMerge_HotKeySharesReads(t *testing.T) {
+	nodetest.RunWithLatency(t, 3, ring.PolicyMerge, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		countLookups := func() (n int64) {
+			for _, replica := range p[1:] {
+				n += replica.Store.Counters.Reads.Load() + replica.Store.Counters.Heads.Load()
+			}
+			return n
+		}
+		before := countLookups()
+
+		const total = 64
+		var callers sync.WaitGroup
+		for range total {
+			callers.Go(func() {
+				if err := p[0].MergeUpdate(t, key, `{"inc":{"n":1}}`, request.WriteOptions{Strict: request.On}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
+
+		if lookups := countLookups() - before; lookups > total/2 {
+			t.Errorf("%d increments have cost the other replicas %d lookups", total, lookups)
+		}
+	})
+}
