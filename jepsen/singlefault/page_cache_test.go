@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,6 +107,41 @@ func checkEqualPageCaches(t *testing.T, perSecond int, duration time.Duration) {
 		t.Logf("nodes have stepped aside %v times, after %d misses on the first", count, disks[0].delayed.Load())
 		if count > 2 {
 			t.Error("want at most twice")
+		}
+	})
+}
+
+// delayEveryNth returns the delays of a disk that misses its page cache at regular intervals.
+func delayEveryNth(n int64, delay time.Duration) func() time.Duration {
+	var reads atomic.Int64
+	return func() time.Duration {
+		if reads.Add(1)%n != 0 {
+			return 0
+		}
+		return delay
+	}
+}
+
+// The slow misses of the other disks excuse a pause of one disk, but not a latency that lasts.
+func TestSlowReads_MissesOfOthers(t *testing.T) {
+	must.SkipUnlessLong(t)
+	withPageCaches(t, 0, func(t *testing.T, l *sim.Lab, disks []*readDelayDisk) {
+		const perSecond = 120
+		disks[0].setDelays(delayEveryNth(20, 200*time.Millisecond))
+		disks[1].setDelays(delayEveryNth(20, 200*time.Millisecond))
+
+		// The pauses are so far apart that the node has forgotten the last one.
+		disks[2].setDelays(delayEveryNth(600, 450*time.Millisecond))
+		must.Do(t, getAtRate(t, l, perSecond, time.Minute))
+		if pauses, count := disks[2].delayed.Load(), countStepsAside(t, l); pauses < 3 || count != 0 {
+			t.Errorf("nodes have stepped aside %v times in %d pauses, want never in at least 3", count, pauses)
+		}
+
+		disks[2].setDelay(150 * time.Millisecond)
+		must.Do(t, getAtRate(t, l, perSecond, 5*time.Second))
+		disks[2].setDelay(0)
+		if countStepsAside(t, l) == 0 {
+			t.Error("the node has not stepped aside, although all its reads are slow")
 		}
 	})
 }

@@ -105,6 +105,11 @@ func isUsualDelay(age, slowest time.Duration) bool {
 	return slowest >= slowLatency && max(age, slowest) < 2*stallFactor*slowLatency
 }
 
+// mayBeMisses reports whether a latency counts as slow, but is low enough for a few misses of the page cache to explain it.
+func mayBeMisses(latency time.Duration) bool {
+	return slowLatency <= latency && latency < 2*slowLatency
+}
+
 // ownDisk decides the state of this node's disk. The zero value is DiskOK.
 type ownDisk struct {
 	state       DiskState
@@ -132,8 +137,11 @@ func (d *ownDisk) probeLimit(l diskLatency) time.Duration {
 		mean *= 2
 	}
 
+	// Once such a latency has lasted, the means decide, so that the misses of other disks no longer excuse it.
+	hasLasted := mayBeMisses(latency) && d.elevated == elevatedChecks && mean >= slowLatency
+
 	switch {
-	case latency >= slowLatency:
+	case latency >= slowLatency && !hasLasted:
 		return min(latency/slowFactor, maxProbeLimit)
 	case d.elevated == elevatedChecks && l.steady >= elevatedLatency:
 		return min(mean/slowFactor, maxElevatedLimit)
