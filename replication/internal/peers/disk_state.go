@@ -105,8 +105,10 @@ func isUsualDelay(age, slowest time.Duration) bool {
 	return slowest >= slowLatency && max(age, slowest) < 2*stallFactor*slowLatency
 }
 
-// mayBeMisses reports whether a latency counts as slow, but is low enough for a few misses of the page cache to explain it.
-func mayBeMisses(latency time.Duration) bool {
+// canMissesExplain reports whether the limit of a probe is for a latency that counts as slow, but is less than twice that, as
+// it can be after a few misses of the page cache.
+func canMissesExplain(limit time.Duration) bool {
+	latency := limit * slowFactor
 	return slowLatency <= latency && latency < 2*slowLatency
 }
 
@@ -130,23 +132,26 @@ func (d *ownDisk) recordLatency(l diskLatency) {
 // probeLimit returns how fast the other nodes' disks must be for this disk to count as slow, or 0 if it is fast enough
 // in any case.
 func (d *ownDisk) probeLimit(l diskLatency) time.Duration {
-	latency := max(l.recent, l.inFlight/stallFactor)
-	mean := l.mean
-	if d.state == DiskSlow { // halve both thresholds, so that a disk that is close to one does not alternate
-		latency *= 2
-		mean *= 2
-	}
-
-	// Once such a latency has lasted, the means decide, so that the misses of other disks no longer excuse it.
-	hasLasted := mayBeMisses(latency) && d.elevated == elevatedChecks && mean >= slowLatency
-
-	switch {
-	case latency >= slowLatency && !hasLasted:
+	if latency := d.withHysteresis(max(l.recent, l.inFlight/stallFactor)); latency >= slowLatency {
 		return min(latency/slowFactor, maxProbeLimit)
-	case d.elevated == elevatedChecks && l.steady >= elevatedLatency:
-		return min(mean/slowFactor, maxElevatedLimit)
 	}
-	return 0
+	return d.elevatedLimit(l)
+}
+
+// elevatedLimit is like probeLimit, but considers only a latency that has lasted.
+func (d *ownDisk) elevatedLimit(l diskLatency) time.Duration {
+	if d.elevated < elevatedChecks || l.steady < elevatedLatency {
+		return 0
+	}
+	return min(d.withHysteresis(l.mean)/slowFactor, maxElevatedLimit)
+}
+
+// withHysteresis doubles the latency of a slow disk, so that one that is close to a threshold does not alternate.
+func (d *ownDisk) withHysteresis(latency time.Duration) time.Duration {
+	if d.state == DiskSlow {
+		return 2 * latency
+	}
+	return latency
 }
 
 // observe records a measurement. A fault takes effect at once, and a recovery after resumeDelay.
