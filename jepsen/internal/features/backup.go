@@ -100,12 +100,12 @@ func restoreBackups(w *Workload, r *rand.Rand) {
 		return
 	}
 
-	final := w.restorePoints[len(w.restorePoints)-1]
-	if final.doubt != nil {
-		w.AddAnomaly("backups", last, "a backup is doubtful after the faults have ended: %v", final.doubt)
+	lastPoint := w.restorePoints[len(w.restorePoints)-1]
+	if lastPoint.doubt != nil {
+		w.AddAnomaly("backups", last, "a backup is doubtful after the faults have ended: %v", lastPoint.doubt)
 	}
 
-	for i, point := range append(points, final) {
+	for i, point := range append(points, lastPoint) {
 		for _, bucket := range point.buckets {
 			target := fmt.Sprint(bucket, restoredSuffix, i)
 			if o := w.restore(r, point, bucket, target); !o.IsOK() {
