@@ -86,7 +86,7 @@ func (r *Request) HTTP() *http.Request {
 	return converted.WithContext(r.Context)
 }
 
-// Pattern returns the pattern of the http.ServeMux that routed the request, or "" if none did.
+// Pattern returns the pattern that an http.ServeMux or another router has set in the request, or "" if none has.
 func (r *Request) Pattern() string {
 	if r.source == nil {
 		return ""
