@@ -54,6 +54,7 @@ func TestLimit_RemovalBeyondHistory(t *testing.T) {
 				must.Do(t, other.MergeUpdate(t, key, `{"drop":["f"]}`, request.WriteOptions{}))
 				for range replacements {
 					must.Do(t, other.MergeUpdate(t, key, `{"set":{"g":1}}`, request.WriteOptions{}))
+					time.Sleep(time.Millisecond) // a replica that lags behind would still have the removal in its history
 				}
 			})
 		})
