@@ -127,11 +127,11 @@ func TestSlowReads_MissesOfOthers(t *testing.T) {
 	must.SkipUnlessLong(t)
 	withPageCaches(t, 0, func(t *testing.T, l *sim.Lab, disks []*readDelayDisk) {
 		const perSecond = 120
-		disks[0].setDelays(delayEveryNth(20, 200*time.Millisecond))
-		disks[1].setDelays(delayEveryNth(20, 200*time.Millisecond))
+		disks[0].setDelays(delayEveryNth(40, 200*time.Millisecond))
+		disks[1].setDelays(delayEveryNth(40, 200*time.Millisecond))
 
 		// The pauses are so far apart that the node has forgotten the last one.
-		disks[2].setDelays(delayEveryNth(600, 450*time.Millisecond))
+		disks[2].setDelays(delayEveryNth(600, 550*time.Millisecond))
 		must.Do(t, getAtRate(t, l, perSecond, time.Minute))
 		if pauses, count := disks[2].delayed.Load(), countStepsAside(t, l); pauses < 3 || count != 0 {
 			t.Errorf("nodes have stepped aside %v times in %d pauses, want never in at least 3", count, pauses)
