@@ -211,16 +211,30 @@ func TestBlockFilter_HidesNoWantedKey(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		sorted := rapid.SliceOfN(keys, 3, 3).Draw(t, "keys")
 		slices.SortFunc(sorted, bytes.Compare)
-		lower, key, upper := sorted[0], sorted[1], successor(sorted[2])
-
-		collector := newSingleKeyCollector()
-		addErr := collector.AddPointKey(pebble.InternalKey{UserKey: key}, nil)
-		block, finishErr := collector.FinishDataBlock(nil)
-		for _, bucket := range []string{"", string(bucketOf(key))} {
-			passes, err := filteredIterOptions(lower, upper, bucket).PointKeyFilters[0].Intersects(block)
-			if err := errors.Join(addErr, finishErr, err); err != nil || !passes {
-				t.Fatalf("[%q, %q) in bucket %q hides %q: %v", lower, upper, bucket, key, err)
-			}
+		if err := checkFilterPasses(sorted[0], sorted[1], successor(sorted[2])); err != nil {
+			t.Fatal(err)
 		}
 	})
+
+	// The property draws a bound that is longer than the prefix of its key only in some runs.
+	long := append([]byte("o"), make([]byte, keyPrefixSize)...)
+	must.Do(t, checkFilterPasses(long, long, successor(long)))
+}
+
+// checkFilterPasses returns an error if an iterator with the given bounds would skip a block that has only key.
+func checkFilterPasses(lower, key, upper []byte) error {
+	collector := newSingleKeyCollector()
+	addErr := collector.AddPointKey(pebble.InternalKey{UserKey: key}, nil)
+	block, finishErr := collector.FinishDataBlock(nil)
+
+	for _, bucket := range []string{"", string(bucketOf(key))} {
+		passes, err := filteredIterOptions(lower, upper, bucket).PointKeyFilters[0].Intersects(block)
+		if err := errors.Join(addErr, finishErr, err); err != nil {
+			return err
+		}
+		if !passes {
+			return fmt.Errorf("[%q, %q) in bucket %q hides %q", lower, upper, bucket, key)
+		}
+	}
+	return nil
 }
