@@ -89,7 +89,7 @@ func jsonPaths(path string, value any) []string {
 
 // A backup that an earlier release wrote, with a full and an incremental part, verifies and restores.
 func TestRestore_ReleasedBackup(t *testing.T) {
-	for _, version := range []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0"} {
+	for _, version := range []string{"0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0"} {
 		t.Run(version, func(t *testing.T) { restoreReleasedBackup(t, version) })
 	}
 }
