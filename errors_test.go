@@ -16,7 +16,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func errorOf[T any](_ T, err error) error { return err }

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/internal/keyqueue"
-	"github.com/hengedb/henge/internal/nearcache"
+	"github.com/hengedb/henge/internal/feature/keyqueue"
+	"github.com/hengedb/henge/internal/feature/nearcache"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )

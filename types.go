@@ -8,7 +8,7 @@ import (
 )
 
 // "go doc" does not show the fields or methods of an alias, so the comment of every alias links to its target.
-// TestAliases_LinkToTarget in internal/integration enforces this. The types that most calls use are in
+// TestAliases_LinkToTarget in internal/node/integration enforces this. The types that most calls use are in
 // request_types.go, whose comments repeat their fields.
 
 // Special values of ChangeOptions.Since, which otherwise holds a time or a cursor.

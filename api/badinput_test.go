@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // badRequest is a request that must be rejected without any effect.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

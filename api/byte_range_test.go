@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 // A single, well-formed range gets the same status, Content-Range and bytes as from http.ServeContent.

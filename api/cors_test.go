@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/ring"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/indexes"
+	"github.com/hengedb/henge/internal/feature/indexes"
 	"github.com/hengedb/henge/replication/request"
 )
 

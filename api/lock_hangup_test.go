@@ -9,7 +9,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

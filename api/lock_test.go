@@ -12,7 +12,7 @@ import (
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/internal/lock"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

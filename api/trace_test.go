@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/redact"
+	"github.com/hengedb/henge/internal/node/redact"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/ring"
 )

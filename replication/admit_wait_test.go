@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/embedded"
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/shed"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"

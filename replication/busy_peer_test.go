@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/embedded"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"

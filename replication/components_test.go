@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // No component refers to the Coordinator, so the compiler enforces which components can call which.

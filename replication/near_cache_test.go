@@ -3,8 +3,8 @@ package replication_test
 import (
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/nearcache"
+	"github.com/hengedb/henge/internal/feature/nearcache"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/property"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // bruteForce is a reference for Assign, written from its specification rather than its code. It enumerates all layouts

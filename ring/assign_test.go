@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 func servingSets(d *State) [][]NodeID {

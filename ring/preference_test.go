@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 // drawPreferenceLists prints "primaries | fallbacks" for every partition.

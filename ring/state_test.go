@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 func drawName(t *rapid.T, label string) Name {

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/property"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )

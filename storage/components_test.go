@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // maxStoreMethods bounds the methods of Store itself, so that new features go into components.

@@ -16,9 +16,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/property"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/ring"
 )
 

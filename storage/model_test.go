@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/property"
 	"github.com/hengedb/henge/ring"
 )
 

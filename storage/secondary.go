@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hengedb/henge/internal/indexterm"
+	"github.com/hengedb/henge/internal/feature/indexterm"
 	"github.com/hengedb/henge/storage/causal"
 )
 

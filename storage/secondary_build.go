@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hengedb/henge/internal/indexterm"
+	"github.com/hengedb/henge/internal/feature/indexterm"
 	"github.com/hengedb/henge/storage/causal"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/indexterm"
+	"github.com/hengedb/henge/internal/feature/indexterm"
 )
 
 const (

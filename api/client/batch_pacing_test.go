@@ -6,7 +6,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The items of a batch are dated by its arrival, so consecutive batches can exceed the history of a linearizable key. The

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 var errUntrusted = &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}

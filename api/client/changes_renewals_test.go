@@ -13,7 +13,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // countingWriter adds the size of a response's body to a total.

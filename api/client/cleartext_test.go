@@ -14,7 +14,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // originRecorder is a transport that passes every request to a handler, and records its scheme and host.

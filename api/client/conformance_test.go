@@ -12,8 +12,8 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The client hedges to another node after 500 ms, however long the timeout is.

@@ -19,7 +19,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/quick"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // inBubble wraps a test so that it runs in a synctest bubble.

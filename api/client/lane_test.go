@@ -18,7 +18,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // dialWithLimits returns a client of one address that has the default HTTP clients, with their limits.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/shed"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // windowStep is a number of round trips with a constant load. The file of traces describes its fields.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // openThreeNodes opens a three-node cluster with a replication factor of 1.

@@ -22,7 +22,7 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/quick"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Release 0.13.0 responds with 404 if only fallbacks have missed a key. The client does not report such a key as absent.

@@ -8,7 +8,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // forEachPolicy is like forEachBucket, for each kind of bucket that stores arbitrary values.

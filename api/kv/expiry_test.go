@@ -6,7 +6,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // wantTTL checks the time that a key has left, to the second. Zero means that it does not expire.

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/hengedb/henge/internal/keyqueue"
+	"github.com/hengedb/henge/internal/feature/keyqueue"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/hengedb/henge/internal/indexes"
+	"github.com/hengedb/henge/internal/feature/indexes"
 )
 
 // KeyString encodes a string as one part of a key. Concatenate it with other parts, such as [KeyTime] and [KeyInt]:

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // distantBucket is a bucket a round trip away. A put that its caller has abandoned is still stored, and late.

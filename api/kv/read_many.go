@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/hengedb/henge/internal/keyqueue"
+	"github.com/hengedb/henge/internal/feature/keyqueue"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/keyqueue"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/feature/keyqueue"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

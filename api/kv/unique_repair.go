@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 	"github.com/hengedb/henge/replication/request"
 )
 

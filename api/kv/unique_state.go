@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )

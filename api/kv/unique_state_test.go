@@ -12,8 +12,8 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/claimstate"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/feature/claimstate"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // An importer writes records as the command does.

@@ -7,7 +7,7 @@
 // To prevent cross-site scripting, the scripts insert names, keys and values only as text nodes, and the
 // Content-Security-Policy allows only the page's own scripts and style sheet.
 //
-// The tests in a browser are TestConsole_* in internal/integration.
+// The tests in a browser are TestConsole_* in internal/node/integration.
 package page
 
 import (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 const hour, day = 3600, 86400 // in seconds

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hengedb/henge/api/redis/internal/script"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // Programs that are generated over the whole grammar of Lua have the same values and side effects, in the same order,

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // A node and a real redis-server give the same replies to the scripts in testdata/scripts.lua and to random ones, and

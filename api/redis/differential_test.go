@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/redis"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // A node and a real redis-server give the same replies to random commands, including malformed ones. The generator

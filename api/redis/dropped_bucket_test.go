@@ -3,7 +3,7 @@ package redis_test
 import (
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A write recreates a dropped bucket only if that had no setting but the policy which the write would give it.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/internal/feature/update"
 )
 
 // BenchmarkHash evaluates batches of commands on a stored hash of 5,000 fields.

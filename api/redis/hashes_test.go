@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 const wrongType = "-WRONGTYPE Operation against a key holding the wrong kind of value"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/internal/feature/update"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // shrinkBuffers keeps the client's kernel from absorbing a pipeline or its replies.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Like Redis at maxmemory, a bucket at its quota rejects writes that would grow it with OOM, and serves all other commands.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/ring/secret"
 )

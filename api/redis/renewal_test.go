@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // raceCommands sends each command on a separate client before it reads any reply.

@@ -14,7 +14,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/redis"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // securedNode is a single node that requires tokens. It has the lww buckets "b" and "b-1".

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // SCAN returns after a bounded number of deleted keys, and the commands that need a live key continue past them.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The script with which phpredis releases a session lock, and its SHA-1.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hengedb/henge"
 	goclient "github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // One sample names the keys and callers of Redis, HTTP, the Go client and embedded calls.

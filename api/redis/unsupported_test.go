@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // unsupportedSeries returns the node's metric for unsupported commands as "bucket command count" lines.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/internal/feature/update"
 )
 
 // Only an unconditional delete that succeeds requests a tombstone for a missing key.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Clients of one node increment keys that all nodes coordinate, including those without a Redis listener. Each gets a

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // adviceCase is a state in which a command suggests another.

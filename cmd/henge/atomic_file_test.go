@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // wantFiles checks that dir contains exactly the given files and contents.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // counterLog records the last acknowledged number of each key. Numbers only grow.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A scheduled backup outlasts a token that stops working, and continues with the next one in its file.

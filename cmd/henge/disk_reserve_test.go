@@ -16,7 +16,7 @@ import (
 
 	"github.com/hengedb/henge/cmd/henge/internal/diskreserve"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // fixedDisk reports the same usage for every directory.

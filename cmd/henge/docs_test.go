@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // readManualPage returns the contents of a file in docs.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // FuzzFlagParsers offers the same text to the parsers of quotas, grants, document edits and settings. Each must either

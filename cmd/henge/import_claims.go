@@ -6,7 +6,7 @@ import (
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 )
 
 const ignoreClaimsHelp = "write to a linearizable bucket even if the token cannot check every linearizable bucket for the claims of kv.Unique"

@@ -16,8 +16,8 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
+	"github.com/hengedb/henge/internal/feature/indexes"
 	"github.com/hengedb/henge/internal/humanize"
-	"github.com/hengedb/henge/internal/indexes"
 	"github.com/hengedb/henge/replication/request"
 )
 

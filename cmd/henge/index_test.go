@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // indexCase is one of the conformance cases that all clients share.

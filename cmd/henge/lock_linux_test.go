@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // lockedScript is "henge lock" in a process group of its own. Its command is a shell that forwards no signals, and

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func (s testShell) tryLockJob() (*kv.Lease, error) {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestLock_RunsCommand(t *testing.T) {

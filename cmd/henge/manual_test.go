@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/dev"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // skippedLines matches commands that run until interrupted, and one that restores to a fixed date.

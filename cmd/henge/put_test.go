@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestPut_GetDeleteRoundTrip(t *testing.T) {

@@ -33,7 +33,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/rpc/memnet"
 	"github.com/hengedb/henge/ring"

@@ -23,7 +23,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A node on loopback that joins another machine names the flags that it lacks. The test opens no node and has its own

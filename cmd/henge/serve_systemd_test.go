@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A node sends READY to systemd when it is ready. It also does so, with its status, while it waits for bootstrap, so

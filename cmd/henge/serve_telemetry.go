@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/otlp"
-	"github.com/hengedb/henge/internal/logqueue"
+	"github.com/hengedb/henge/internal/node/logqueue"
 )
 
 type logFlags struct {

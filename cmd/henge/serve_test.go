@@ -26,7 +26,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // testShell runs command lines in this process against the node at url.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestCatalogue_KeysFollowMultiple(t *testing.T) {

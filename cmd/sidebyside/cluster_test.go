@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A ratio is taken within each complete round, against the geometric mean of the other version's two clusters.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // frozenTarget never responds if isFrozen is set.

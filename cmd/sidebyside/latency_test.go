@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestRounds_AlternateAndLimitPeers(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // TestMain lets the test binary act as a child that exits on EOF, ignores EOF, or fails.

@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/inspect"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/node/inspect"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 	"github.com/hengedb/henge/jepsen/internal/slowpoll"
 	"github.com/hengedb/henge/replication"

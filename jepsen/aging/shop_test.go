@@ -15,7 +15,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/backup"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/replication/request"

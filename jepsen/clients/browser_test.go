@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )

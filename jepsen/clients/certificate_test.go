@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // newTrustedCertificate returns a self-signed certificate for loopback, and a file with which a client trusts it.

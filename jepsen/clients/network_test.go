@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // oldConnKey marks the context of a connection that was opened before the client's address changed.

@@ -28,8 +28,8 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"

@@ -20,7 +20,7 @@ import (
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"

@@ -34,7 +34,7 @@ func TestUpdates_OneClient(t *testing.T) {
 
 // The packages' update queues follow the same traces as that of Go.
 func TestUpdates_QueueTraces(t *testing.T) {
-	traces := filepath.Join(repositoryRoot, "internal", "keyqueue", "testdata", "traces.json")
+	traces := filepath.Join(repositoryRoot, "internal", "feature", "keyqueue", "testdata", "traces.json")
 	forEachPackage(t, func(t *testing.T, language string) {
 		output(t, scriptCommand(t, language, readFile(t, "testdata", "queue_test"+scriptLanguages[language].extension), traces))
 	})

@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/hengedb/henge/internal/source"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 const hengePackage = "github.com/hengedb/henge/cmd/henge"

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/hengedb/henge/internal/source"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 // A Release is the commit of a released version. Package released lists them all.

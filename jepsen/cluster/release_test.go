@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/internal/inspect"
+	"github.com/hengedb/henge/internal/node/inspect"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/internal/sim"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/inspect"
+	"github.com/hengedb/henge/internal/node/inspect"
 	"github.com/hengedb/henge/jepsen/internal/callers"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/checker"

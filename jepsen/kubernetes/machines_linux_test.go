@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // cloneVariable names the copy of the repository. It is set in the copy of a test that runs inside kubelet.sh.

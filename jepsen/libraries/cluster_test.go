@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"

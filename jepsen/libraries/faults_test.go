@@ -13,7 +13,7 @@ import (
 
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
 	"github.com/hengedb/henge/jepsen/internal/nemesis/link"

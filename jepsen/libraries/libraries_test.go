@@ -18,7 +18,7 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/redis/go-redis/v9"
 	"github.com/ulule/limiter/v3"
 	limiterstore "github.com/ulule/limiter/v3/drivers/store/redis"

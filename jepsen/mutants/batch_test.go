@@ -16,7 +16,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // envActiveMutant names the mutant whose code a test binary of a batch runs.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The number of mutants that HENGE_MUTANTS=rotate runs with ordinary tests and with simulations. Each takes up to a

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The combined simulation finds each mutant in HENGE_MUTANTS within HENGE_MUTANT_SEEDS seeds, starting at HENGE_FROM.

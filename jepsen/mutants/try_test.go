@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // doubleModule is a module with one function. TestDouble checks that function, and TestNothing always passes.

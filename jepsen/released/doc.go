@@ -44,5 +44,5 @@
 // Run the tests that call [Check] with the flag -release, which extends the lists. Then add the
 // release's data to testdata and to the table in data_test.go, and update the commit in .ci/apidiff.
 //
-//	go test ./api ./cmd/henge ./internal/integration -run TestReleased_ -release
+//	go test ./api ./cmd/henge ./internal/node/integration -run TestReleased_ -release
 package released

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Every test that jepsen/README.md cites as evidence for a guarantee exists.

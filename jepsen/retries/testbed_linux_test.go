@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
 	"github.com/hengedb/henge/jepsen/internal/nemesis/link"

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/nemesis/link"
 	"github.com/hengedb/henge/jepsen/internal/nemesis/tap"

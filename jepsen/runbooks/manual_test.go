@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 const repositoryRoot = "../.."

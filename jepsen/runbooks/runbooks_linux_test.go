@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

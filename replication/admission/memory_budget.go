@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/internal/memlimit"
+	"github.com/hengedb/henge/replication/internal/memlimit"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"

@@ -3,7 +3,7 @@ package request
 import (
 	"context"
 
-	"github.com/hengedb/henge/internal/clientconn"
+	"github.com/hengedb/henge/replication/internal/clientconn"
 )
 
 // WithConnection returns a context for requests that arrive on one client connection. hungUp must report, without

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // BenchmarkCall runs 64 callers that exchange 1 KiB each way over loopback. cpu-µs/call is the user and system time of

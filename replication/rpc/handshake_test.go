@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/rpc/memnet"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/ring/secret"

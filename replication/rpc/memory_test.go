@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"weak"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // At the memory limit, a node runs two large calls at a time and rejects the others, but no small ones.

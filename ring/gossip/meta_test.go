@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/property"
 	"github.com/hengedb/henge/ring"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"weak"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func plainWrite(counter uint64) Write {

@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 // addCopy repeats a put as a coordinator does from format level 8. It returns o if the put has been replaced.

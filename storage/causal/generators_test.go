@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/property"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // The value ranges are small so that generated objects often collide.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // randomDocumentWithHistory draws its fields from few values, so that the encoder's predictions often hold, and includes the

@@ -3,7 +3,7 @@ package causal
 import (
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A merge gives an update the latest renewal of the expiry that it has copied, and no other.

@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/internal/testutil/property"
 )
 
 // history creates versions with increasing dots and timestamps.

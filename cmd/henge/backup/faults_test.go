@@ -17,7 +17,7 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/backup"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/lab"
 )
 

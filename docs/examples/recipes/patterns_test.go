@@ -13,7 +13,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // docs/data-modelling.md quotes appendEvents and redeemCode.

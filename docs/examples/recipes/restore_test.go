@@ -8,7 +8,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A backup is not a snapshot. These tests restore the keys of a recipe from different moments, and follow the section

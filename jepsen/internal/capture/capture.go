@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/humanize"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/source"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 // The environment variables.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/internal/cli/simulate"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 func (a *app) buildCommand() *cobra.Command {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/internal/report"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 func (a *app) checkCommand() *cobra.Command {

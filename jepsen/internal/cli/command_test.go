@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/cli/simulate"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/internal/report"

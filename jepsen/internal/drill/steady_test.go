@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A soak test of a few seconds leaks no files or goroutines. Memory and disk usage are not checked, because caches are

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/backup"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/history"
 	"github.com/hengedb/henge/jepsen/internal/sim"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"

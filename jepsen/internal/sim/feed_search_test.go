@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // debugLogger returns a logger for the nodes if HENGE_LAB_LOG is set, and nil otherwise.

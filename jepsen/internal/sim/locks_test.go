@@ -9,7 +9,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 const lockTTL = 2 * time.Second

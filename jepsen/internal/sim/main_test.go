@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 // TestMain tunes the runtime for simulations. Their goroutines mostly wait for each other, so a second CPU doubles the

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Each restart of a coordinator adds an entry to a counter. Once the replicas agree, the entries of past incarnations

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Many short runs with three nodes, ten seconds and one or two faults each. Covering many seeds finds bugs that need a

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/ring"
 )
 

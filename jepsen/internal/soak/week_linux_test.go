@@ -19,7 +19,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 	"github.com/hengedb/henge/jepsen/internal/slowpoll"
 	"github.com/hengedb/henge/replication"

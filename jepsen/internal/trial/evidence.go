@@ -16,11 +16,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/internal/nemesis"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 // executedStep is a nemesis step with the times at which it actually started and ended.

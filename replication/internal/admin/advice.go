@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hengedb/henge/internal/diagnosis"
+	"github.com/hengedb/henge/internal/feature/diagnosis"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/replication/request"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/diagnosis"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/feature/diagnosis"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/buckets"
+	"github.com/hengedb/henge/internal/feature/buckets"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

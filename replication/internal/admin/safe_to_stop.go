@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/diagnosis"
+	"github.com/hengedb/henge/internal/feature/diagnosis"
 	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

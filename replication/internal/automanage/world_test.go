@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/rebalance"
 	"github.com/hengedb/henge/ring"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 )

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )

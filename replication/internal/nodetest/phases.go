@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"

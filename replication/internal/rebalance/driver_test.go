@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
 )

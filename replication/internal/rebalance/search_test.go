@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 )
 
 // A protocol is the kind of write that a search makes. All writes are to one key.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/nodetest"

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"

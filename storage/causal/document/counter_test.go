@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/storage/causal"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	testlevel "github.com/hengedb/henge/internal/must"
+	testlevel "github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/storage/causal"
 )
 

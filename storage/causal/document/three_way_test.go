@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/storage/causal"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 )
 
 func newTestCache(t *testing.T, size int64) *Cache {

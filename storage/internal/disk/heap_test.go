@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestAwaitHeap_CollectsOnlyForLargeBlocksNearLimit(t *testing.T) {

@@ -1,7 +1,7 @@
 // Makes a client's updates of a key wait in order, because each write would fail the conditions of all the others.
 //
 // The queue admits a caller as the leader of a group, which can invite the next waiters to share its read and its write.
-// It follows the same rules as the Go package internal/keyqueue, whose testdata/traces.json defines them by examples.
+// It follows the same rules as the Go package internal/feature/keyqueue, whose testdata/traces.json defines them by examples.
 // Times are in milliseconds.
 
 import { untilAborted } from './signals.js'

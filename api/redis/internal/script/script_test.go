@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"unicode/utf8"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The semantics of scripts are tested against Redis, in package redis.

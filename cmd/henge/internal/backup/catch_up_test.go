@@ -13,7 +13,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // restoreCopy restores bucket b as bucket copy, and returns the number of writes. Zero times select a full restore and the

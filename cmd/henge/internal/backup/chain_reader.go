@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 )
 
 // digest is a truncated SHA-256 hash, which represents a key or record in memory.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func dataFiles(t *testing.T, dir string) []string {

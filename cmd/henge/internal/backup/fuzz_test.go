@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Any manifest that is accepted can be listed and saved, and any time selects files inside the directory that begin

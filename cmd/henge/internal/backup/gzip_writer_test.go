@@ -11,7 +11,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func randomBytes(n int) []byte {

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 func TestMain(m *testing.M) {

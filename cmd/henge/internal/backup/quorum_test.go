@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

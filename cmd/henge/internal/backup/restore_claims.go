@@ -3,7 +3,7 @@ package backup
 import (
 	"context"
 
-	"github.com/hengedb/henge/internal/claimstate"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 )
 
 // holdClaims calls claimstate.Hold for the buckets that plans will write.

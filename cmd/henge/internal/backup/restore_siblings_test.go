@@ -10,7 +10,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Siblings with 1,000 fields replace a document with as many, which is more than its history has. The latest sibling wins a

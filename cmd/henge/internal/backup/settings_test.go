@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // A linearizable bucket can be restored although its numeric quorums are a minority of the target's replicas.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/henge/internal/config"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // No file overrides the command line or the environment, a rejected file is named, and a quoted value arrives unchanged.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Under "go run", printed commands use "go run" instead of the path of the temporary binary.

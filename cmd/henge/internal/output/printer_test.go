@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // Lines passes on only the colors that paint has added, and a cell of a table cannot forge a row or a column.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hengedb/henge/internal/diagnosis"
+	"github.com/hengedb/henge/internal/feature/diagnosis"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

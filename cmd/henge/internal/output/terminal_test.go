@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // mockProcess returns the options for a profile whose credential_process runs the script. Its quoted path has a space.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/backup"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // New sends no request, so these tests need no server.

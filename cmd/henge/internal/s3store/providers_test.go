@@ -19,7 +19,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/backup"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // The cases in this file put a proxy in front of MinIO, which imitates another provider or a bucket policy.

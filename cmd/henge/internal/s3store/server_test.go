@@ -16,8 +16,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 const (

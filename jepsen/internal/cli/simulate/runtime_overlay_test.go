@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // installedRoot returns the toolchain that this module selects.

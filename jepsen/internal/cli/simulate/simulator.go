@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/internal/checker"
 	"github.com/hengedb/henge/jepsen/internal/evidence"
+	"github.com/hengedb/henge/jepsen/internal/source"
 )
 
 // packageOf returns the package that has a simulation's test function.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hengedb/henge/internal/indexterm"
+	"github.com/hengedb/henge/internal/feature/indexterm"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 )

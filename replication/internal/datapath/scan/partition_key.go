@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/hengedb/henge/internal/indexes"
+	"github.com/hengedb/henge/internal/feature/indexes"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/seeds"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/seeds"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/internal/feature/update"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/internal/feature/update"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/write"

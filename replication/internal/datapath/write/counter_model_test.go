@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/replication/request"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/seeds"
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/seeds"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/storage/causal"
 )

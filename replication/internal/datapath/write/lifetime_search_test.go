@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/ring"
 )

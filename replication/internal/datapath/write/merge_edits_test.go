@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"

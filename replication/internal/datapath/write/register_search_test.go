@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/storage/causal"
 )
 

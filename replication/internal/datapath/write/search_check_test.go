@@ -6,7 +6,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/internal/statespace"
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/internal/testutil/statespace"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
