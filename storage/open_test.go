@@ -70,7 +70,7 @@ func TestOpen_UnsupportedFormat(t *testing.T) {
 		text string
 		want string
 	}{
-		"a newer format":             {"henge store format 119\n", "use a newer Henge"},
+		"a newer format":             {"henge store format 129\n", "use a newer Henge"},
 		"a foreign file":             {"rocks\n", "has unexpected content"},
 		"an empty file":              {"", "has unexpected content"},
 		"data without a FORMAT file": {"-", "no FORMAT file"},
@@ -401,7 +401,7 @@ func TestFormat_LevelRecordedInFile(t *testing.T) {
 	for _, step := range []struct {
 		raise int
 		want  string
-	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 11\n"}, {ring.FirstLevel, "henge store format 11\n"}} {
+	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 12\n"}, {ring.FirstLevel, "henge store format 12\n"}} {
 		must.Do(t, s.Directory.RaiseLevel(step.raise))
 		if text, err := readText(fs, fs.PathJoin("store", "FORMAT")); err != nil || text != step.want {
 			t.Errorf("after raising to %d, the file contains %q: %v", step.raise, text, err)

@@ -21,8 +21,8 @@ type Release string
 
 // The releases that tests run beside this version.
 const (
-	PreviousRelease Release = "64d4dd44" // 0.13.0, from which a rolling upgrade works
-	OutdatedRelease Release = "130b4a31" // 0.12.0, from which it is refused
+	PreviousRelease Release = "10dbd868" // 0.14.0, from which a rolling upgrade works
+	OutdatedRelease Release = "64d4dd44" // 0.13.0, from which it is refused
 )
 
 // Built is like the function Built, but returns the release's binary. It fails the test if the clone lacks the commit.
