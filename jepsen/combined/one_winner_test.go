@@ -9,7 +9,6 @@ import (
 // Updates without a merge function have one winner, and leave their keys readable although some of them stay undecided.
 func TestSimulation_UpdatesWithoutMerge(t *testing.T) {
 	forced := only(features.UpdatesWithoutMerge)
-	forced[features.WithUpgrade] = false
 	forced[features.WithWeakQuorums] = false
 
 	events := []string{"one winner: winners", "readable: reads", "readable: undecided"}

@@ -27,9 +27,6 @@ const busyWritesPerReset = 15
 // resetEggs reads the session's document, increments its counter through other nodes, and then sets or removes the counter with
 // the context of that read. Exactly the increments must remain. It returns nil if it could not send the reset.
 func (c *session) resetEggs(n int64) *model.Operation {
-	if c.Enabled[WithUpgrade] { // the model does not know when the format level rises
-		return nil
-	}
 	value, b := c.readBasket()
 	if b == nil {
 		return nil

@@ -59,7 +59,6 @@ func followFeeds(w *Workload, r *rand.Rand) {
 // follow applies the events of a random node's feed until it ends.
 func (c *consumer) follow(ctx context.Context, options henge.ChangeOptions) error {
 	options.Since, options.Values, options.NoRenewals = c.cursor, true, !c.renewals
-	options.Renewals = c.renewals && c.Enabled[WithUpgrade] // they are the default only once the format level has risen
 	c.node = c.DrawNode(c.r)
 
 	o := c.start(history.Admin, "")

@@ -8,9 +8,6 @@ const UpdatesWithoutMerge = "updates without merge"
 
 // updateWithoutMerge sends the requests of kv.JSON.Update without a merge function, now and then from several nodes at once.
 func updateWithoutMerge(c *session) {
-	if c.Enabled[WithUpgrade] { // the model does not know when the format level rises
-		return
-	}
 	c.bucket, c.key = model.SiblingsBucket, RacePrefix+"/"+c.key
 
 	c.contend(func(c *session) {
