@@ -59,7 +59,7 @@ type ReadOptions = request.ReadOptions
 //	    OneWinner bool
 //	    // Backdate is for a put with IfNoneMatch "*" that restores an old value. In an lww bucket that is not linearizable, the
 //	    // value is dated at this time, so that a later write wins even if the condition has missed it. It still follows the
-//	    // delete or the expired value that it replaces. Backdate has no effect on other writes, or below format level 11.
+//	    // delete or the expired value that it replaces. Backdate has no effect on other writes.
 //	    Backdate time.Time
 //
 //	    ContentType string            // the value's media type; the default is application/octet-stream

@@ -170,8 +170,7 @@ func TestBlockFilter_MissesRevealLargeValues(t *testing.T) {
 	}
 }
 
-// Pebble reads and compacts the sstables without the collector, as release 0.13.0 does after a rollback, and the store reads
-// the result.
+// The store reads sstables that Pebble has written without the collector, as those of release 0.13.0 are.
 func TestBlockFilter_OptionalOnDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	s := populateBesideLarge(t, fs, 2*blockBytes)

@@ -82,24 +82,22 @@ func TestSeats_WithoutMerge(t *testing.T) {
 }
 
 // In a network partition, an update without a merge function succeeds on exactly one side, also in a bucket that requires
-// contexts. Both sides accept it in a merge bucket and below the format level of that fix, and always accept one that can merge.
+// contexts. Both sides accept it in a merge bucket, and always accept one that can merge.
 func TestUpdate_SidesOfPartition(t *testing.T) {
 	type record map[string]bool
 	keepFirst := func(values []record) (record, error) { return values[0], nil }
 	for name, tc := range map[string]struct {
 		settings  henge.BucketSettings
 		merge     func([]record) (record, error)
-		level     int
 		wantSides int
 	}{
 		"default":         {wantSides: 1},
 		"require context": {settings: henge.BucketSettings{RequireContext: true}, wantSides: 1},
 		"merge function":  {merge: keepFirst, wantSides: 2},
 		"merge bucket":    {settings: henge.BucketSettings{Policy: ring.PolicyMerge}, wantSides: 2},
-		"previous level":  {level: ring.MinLevel, wantSides: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lab.Test(t, lab.Options{Nodes: 5, HoldLevel: tc.level}, func(t *testing.T, l *lab.Lab) {
+			lab.Test(t, lab.Options{Nodes: 5}, func(t *testing.T, l *lab.Lab) {
 				must.Get(l.Node("n1").Process().OpenBucket(t.Context(), "seats", tc.settings))(t)
 				time.Sleep(3 * time.Second)
 				l.Net.Split([]string{"n1", "n2"}, []string{"n3", "n4", "n5"})

@@ -205,7 +205,7 @@ func (s *Sibling) SetIncrement(add Increment) bool {
 // SetFoldedRuns gives fold s, which must have its value, the runs of the entries that it has merged. These are in the order of
 // its dots. isListed reports whether an entry outside the fold lists an increment.
 //
-// It does nothing unless one of the entries has runs, so that all releases create the same fold below format level 11.
+// It does nothing unless one of the entries has runs, so the fold of counters from below format level 11 has only a sum too.
 func (s *Sibling) SetFoldedRuns(merged []Sibling, isListed func([8]byte) bool) {
 	if !slices.ContainsFunc(merged, func(t Sibling) bool { return t.HasRuns() }) {
 		return
@@ -299,10 +299,10 @@ func (s *Sibling) isCounter() bool {
 	return !s.Tombstone && !s.Stripped && (s.ContentType == Counter || s.ContentType == Fold)
 }
 
-// HasRuns reports whether s is a counter entry or a fold of format level 11.
+// HasRuns reports whether s is a counter entry or a fold that has runs. One from below format level 11 has none.
 func (s *Sibling) HasRuns() bool { return s.encodedRuns() != "" }
 
-// HasRuns reports whether o is a document with such an entry. That shows the format level to a node that has yet to learn it.
+// HasRuns reports whether o is a document with such an entry.
 func (o *Object) HasRuns() bool {
 	return o != nil && o.Policy == Merge && slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return s.HasRuns() })
 }

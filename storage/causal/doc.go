@@ -114,7 +114,7 @@
 //
 // # Exact resets
 //
-// A write that sets or removes a counter resets it. From format level 11, resets keep this invariant:
+// A write that sets or removes a counter resets it. Resets keep this invariant:
 //
 //	A replica's counter is the sum of the increments that it has received, each once, without those that the writer of a
 //	reset which it has received had seen.

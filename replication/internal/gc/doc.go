@@ -148,7 +148,7 @@
 //     fold, by its context or by rule 5. A put that keeps them leaves an object whose version vector covers the fold, but a
 //     join does not take that for a removal: a fold supersedes its counters, so whoever stores one has not seen the fold.
 //     A context that covers only a part of a fold cancels that part, or its write is rejected; see "Exact resets" in package
-//     causal. Below format level 11 a fold has only one sum, so all of it stays, here and in rule 5.
+//     causal. A fold of counters from below format level 11 has only one sum, which cannot be cancelled in part.
 //
 //  7. If every replica coordinates the key, a quiet one's writes are overwritten and evicted from the recent operations, so
 //     its counter would change the digest. A trim then drops only obsolete actors, except the replicas' own, and compares

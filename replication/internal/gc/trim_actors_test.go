@@ -10,7 +10,36 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
 )
+
+// storeCountersWithoutRuns is like incrementAcrossRestarts, but leaves the counters as format level 10 has stored them.
+func (c keyCluster) storeCountersWithoutRuns(t *testing.T, actors int, ttl time.Duration) {
+	t.Helper()
+	bucket := must.Get(c.leader.Bucket(c.key.Bucket))(t)
+	update := must.Get(document.ParseUpdate([]byte(`{"inc":{"n":10}}`)))(t)
+
+	var o *causal.Object
+	for i := range actors {
+		time.Sleep(time.Millisecond)
+		now := time.Now()
+		dot := causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}
+		w := &document.Writer{
+			Op: causal.NewOpID("", dot.ID(), "", nil), Now: now.UnixMilli(), Expiry: now.Add(ttl).UnixMilli(),
+			Mint: func() (causal.Dot, causal.Stamp, error) { return dot, causal.StampOf(now), nil },
+		}
+		version := causal.Write{Op: w.Op, Policy: causal.Merge, Generation: bucket.Generation}
+		o = must.Get(document.Edit(o, version, w, func(d *document.Document) error { return d.Apply(update, w) }))(t)
+	}
+
+	for i := range o.Siblings {
+		o.Siblings[i].Meta = nil
+	}
+	for _, n := range c.Nodes {
+		must.Get(n.Replica.JoinLocal(t.Context(), c.key, o, storage.KindJoin))(t)
+	}
+}
 
 // A counter stays removed if a second trim runs while only the leader has its fold, and the removal is still on its way to
 // the leader. The folded actors must stay until all replicas have the fold, because causal.Join needs them to drop it.
@@ -19,18 +48,21 @@ func TestTrim_RemovalInFlightDuringSecondRound(t *testing.T) {
 	nearestBucket.Coordinator = ring.CoordinatorNearest
 
 	for name, tc := range map[string]struct {
-		bucket ring.Bucket
-		level  int
+		bucket    ring.Bucket
+		lacksRuns bool
 	}{
-		"first replica":  {fieldsBucket, ring.Level},
-		"nearest":        {nearestBucket, ring.Level},
-		"previous level": {nearestBucket, ring.MinLevel}, // whose removals leave no record of the reset
+		"first replica":   {fieldsBucket, false},
+		"nearest":         {nearestBucket, false},
+		"format level 10": {nearestBucket, true}, // no reset applies to the fold of such counters
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWithKey(t, withQuorumsOfOne(tc.bucket), func(t *testing.T, c keyCluster) {
-				c.HoldLevel(t, tc.level)
 				options := request.WriteOptions{W: request.All, TTL: time.Hour}
-				c.incrementAcrossRestarts(t, 18, time.Hour)
+				if tc.lacksRuns {
+					c.storeCountersWithoutRuns(t, 18, time.Hour)
+				} else {
+					c.incrementAcrossRestarts(t, 18, time.Hour)
+				}
 				for range 8 { // evict the increments from the recent operations
 					c.update(t, c.leader, `{"set":{"x":1}}`, options)
 				}

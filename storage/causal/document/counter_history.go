@@ -47,7 +47,7 @@ func (e *entry) advanceCheckpoints(old *entry, now int64) {
 // mayHaveForgotten reports whether e may include an increment from the given time or later that it no longer lists.
 func (e *entry) mayHaveForgotten(since int64) bool {
 	times, _ := e.checkpoints()
-	isFull := len(e.ops) >= maxOps || len(times) == maxCheckpoints*checkpointSize // dropDuplicateOps can shorten a full list
+	isFull := len(e.ops) >= maxOps || len(times) == maxCheckpoints*checkpointSize // below format level 11, duplicates left even a full list
 	if !isFull || e.Stamp.Time().UnixMilli() < since {
 		return false
 	}

@@ -33,10 +33,13 @@
 //
 // # History
 //
-// From format level 11, a write records hashes of the entries that it replaces (history.go). A put with a causal context
-// compares its value with them, so that it writes only what its client has changed (three_way.go). A write that gives a value
-// a new entry without setting it records the origin of that value, so that a removal applies to both (causal.Origin).
-// Concurrent removals from an array that was set as a whole each leave a part of it, and a read shows what all parts have.
+// A write records hashes of the entries that it replaces (history.go). A put with a causal context compares its value with
+// them, so that it writes only what its client has changed (three_way.go). A write that gives a value a new entry without
+// setting it records the origin of that value, so that a removal applies to both (causal.Origin). Concurrent removals from an
+// array that was set as a whole each leave a part of it, and a read shows what all parts have.
+//
+// A document that was stored below format level 11 has no history, no origins and no runs, and the contexts of its reads have
+// no summary. Writes accept all of these.
 //
 // # Document expiry
 //
@@ -87,5 +90,5 @@
 // check the merge, set_test.go which elements are equal, removals_test.go which updates may miss a removal, and
 // duplicates_test.go and replaced_test.go the entries of retried writes. three_way_test.go searches the writes with
 // held contexts, and the removals during a network partition. number_search_test.go and shown_values_test.go search the puts
-// of numbers, and of values that were hidden or have expired.
+// of numbers, and of values that were hidden or have expired. level10_test.go merges and edits documents of format level 10.
 package document

@@ -23,7 +23,9 @@ func (r *testReplica) writeWithOp(t testing.TB, op byte, text string) {
 
 func (r *testReplica) deleteDocument() {
 	dot, ts, _ := r.nextDot()
-	r.o = r.o.Put(causal.Write{Dot: dot, Stamp: ts, Op: causal.OpID{1: 255}, Policy: causal.Merge, Generation: 1, Tombstone: true})
+	resets, _ := r.o.ResetCounters(r.o.Siblings, nil) // only a context can be too old
+	write := causal.Write{Dot: dot, Stamp: ts, Op: causal.OpID{1: 255}, Policy: causal.Merge, Generation: 1, Tombstone: true, Resets: resets}
+	r.o = RecordDelete(r.o, r.o.Put(write), &write, 0)
 }
 
 // applyOnBoth starts two replicas from the same document, and applies the same write to each.

@@ -50,10 +50,6 @@ func (w *Writer) noteContinued(counter *entry) {
 
 // noteCutCounters records the counters of which the write has reset only the increments that its client has read.
 func (w *Writer) noteCutCounters() {
-	if w.resetCounters == nil {
-		return
-	}
-
 	isNoted := make(map[causal.Dot]bool) // several edits can remove one counter
 	for _, s := range *w.resetCounters {
 		if e, err := decodeEntry(s); err == nil && !isNoted[s.Dot] && !w.mayReplace(&e) {
@@ -82,17 +78,15 @@ func (w *Writer) noteRemovedElements(array *entry, elements [][]byte, removed *j
 
 // deriveFrom records that the new entry e has the value of old in another form, or a part of it.
 func (w *Writer) deriveFrom(e, old *entry) {
-	if w.RecordsHistory {
-		origin := old.Source()
-		origin.Content = e.Dot
-		e.Origin = &origin
-	}
+	origin := old.Source()
+	origin.Content = e.Dot
+	e.Origin = &origin
 }
 
 // RecordDelete returns next, which the given delete has made of the document before, with the deleted entries in its history.
-// now is in Unix milliseconds. It requires format level 11.
+// now is in Unix milliseconds.
 func RecordDelete(before, next *causal.Object, write *causal.Write, now int64) *causal.Object {
-	w := &Writer{stored: before, RecordsResets: true, log: &editLog{removals: map[path]bool{"": true}}}
+	w := &Writer{stored: before, log: &editLog{removals: map[path]bool{"": true}}}
 	if write.Resets != nil && write.Seen != nil {
 		w.Seen = &write.Seen.Context
 		w.resetCounters = &before.Siblings

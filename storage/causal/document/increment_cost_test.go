@@ -31,14 +31,13 @@ var usages = []usage{
 // usedDocument is a document with the dots and timestamps that a coordinator would give it.
 type usedDocument struct {
 	usage
-	o          *causal.Object
-	hasHistory bool // it has format level 11; level 10 writes the same bytes as release 0.13.0
-	now        time.Time
-	dot        causal.Dot
+	o   *causal.Object
+	now time.Time
+	dot causal.Dot
 }
 
-func newUsedDocument(tb testing.TB, u usage, hasHistory bool) *usedDocument {
-	d := &usedDocument{usage: u, hasHistory: hasHistory, now: time.UnixMilli(1.8e12), dot: causal.Dot{Actor: 1 << 63, Counter: 1e6}}
+func newUsedDocument(tb testing.TB, u usage) *usedDocument {
+	d := &usedDocument{usage: u, now: time.UnixMilli(1.8e12), dot: causal.Dot{Actor: 1 << 63, Counter: 1e6}}
 	for i := 0; u.fields > 0 && i < u.fields+200; i += u.width {
 		var edits []string
 		for j := i; j < i+u.width; j++ {
@@ -53,8 +52,7 @@ func (d *usedDocument) update(tb testing.TB, text string) {
 	d.now = d.now.Add(max(d.interval, time.Millisecond))
 	d.dot.Counter += d.otherWrites
 	stamp := causal.StampOf(d.now) - 1
-	w := &Writer{Op: causal.NewOpID("", d.dot.ID(), "", nil), Now: d.now.UnixMilli(), DatesIncrements: true}
-	w.RecordsHistory, w.RecordsResets = d.hasHistory, d.hasHistory
+	w := &Writer{Op: causal.NewOpID("", d.dot.ID(), "", nil), Now: d.now.UnixMilli()}
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		d.dot.Counter++
 		stamp++
@@ -82,14 +80,13 @@ const oneIncrement = `{"inc":{"n":1}}`
 // at most a quarter to that.
 func TestIncrement_Bytes(t *testing.T) {
 	for _, u := range usages {
-		without, with := newUsedDocument(t, u, false), newUsedDocument(t, u, true)
+		d := newUsedDocument(t, u)
 		for increments := 1; increments <= maxOps+1; increments++ {
-			without.update(t, oneIncrement)
-			with.update(t, oneIncrement)
+			d.update(t, oneIncrement)
 
-			before, after := without.o.EncodedLen(), with.o.EncodedLen()
+			before, after := withoutHistory(d.o).EncodedLen(), d.o.EncodedLen()
 			if increments == 1 || increments > maxOps {
-				t.Logf("%s, %d increments: %d bytes at level 10, and %d (+%d%%) at level 11", u.name, increments, before, after, 100*after/before-100)
+				t.Logf("%s, %d increments: %d bytes without the history and the runs, and %d (+%d%%) with them", u.name, increments, before, after, 100*after/before-100)
 			}
 			if after > before+before/4 {
 				t.Errorf("%s, %d increments: %d bytes instead of %d", u.name, increments, after, before)
@@ -117,7 +114,7 @@ func BenchmarkIncrement(b *testing.B) {
 	for _, u := range usages[:2] {
 		for _, increments := range []int{1, maxOps} {
 			b.Run(fmt.Sprintf("%s/%d increments", u.name, increments), func(b *testing.B) {
-				d := newUsedDocument(b, u, true)
+				d := newUsedDocument(b, u)
 				for range increments {
 					d.update(b, oneIncrement)
 				}

@@ -3,12 +3,12 @@ package document
 import "slices"
 
 // A put names only the fields and set members that it changes. The others must keep an expiry of their own, which a read does
-// not show, and which the put would otherwise replace with its own. Writer.KeepsOwnExpiries enables the rules in this file.
+// not show, and which the put would otherwise replace with its own.
 
 // hasOwnExpiry reports whether a put that leaves e in place also leaves it another expiry than a new entry would get.
 func (w *Writer) hasOwnExpiry(e *entry) bool {
 	isRenewed := w.renewsAll && !e.HasWriteTime() || e.Expiry == w.Expiry
-	return w.KeepsOwnExpiries && e.Expiry != 0 && !isRenewed
+	return e.Expiry != 0 && !isRenewed
 }
 
 // isUnchangedBy reports whether a put of the given compact value leaves n as its client has read it. Sets, counters, and values
@@ -24,9 +24,9 @@ func (n *node) isUnchangedBy(value []byte, w *Writer) bool {
 	if shown == nil || typeOf(value) == typeObject {
 		return false
 	}
-	isSet := w.KeepsOwnExpiries && n.hasMergeable(typeArray)
+	isSet := n.hasMergeable(typeArray)
 	expires := slices.ContainsFunc(n.entries, func(e entry) bool { return w.hasOwnExpiry(&e) })
-	isCounter := w.RecordsResets && n.hasMergeable(typeInteger)
+	isCounter := n.hasMergeable(typeInteger)
 	return (isSet || isCounter || expires) && newJSONSet([][]byte{shown}).has(value)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// datedWriter writes as a coordinator does at format level 9, each write in a millisecond of its own.
+// datedWriter writes as a coordinator does, each write in a millisecond of its own.
 type datedWriter struct {
 	t   *testing.T
 	now causal.Stamp

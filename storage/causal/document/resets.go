@@ -19,12 +19,8 @@ func (w *Writer) removes(e *entry) bool {
 	return w.mayReplace(e)
 }
 
-// counterResets returns the resets of the write, given the entries that it leaves, or nil if it records none.
+// counterResets returns the resets of the write, given the entries that it leaves.
 func (w *Writer) counterResets(kept []causal.Sibling) (*causal.CounterResets, error) {
-	if w.resetCounters == nil {
-		return nil, nil
-	}
-
 	// A restore puts the entries of an unchanged number back.
 	counters := slices.DeleteFunc(*w.resetCounters, func(s causal.Sibling) bool {
 		isKept := func(t causal.Sibling) bool { return t.Dot == s.Dot }
@@ -36,8 +32,8 @@ func (w *Writer) counterResets(kept []causal.Sibling) (*causal.CounterResets, er
 // seenPart returns an entry as the client has read it, and reports false if it has read none of it. A failure is recorded in
 // w.err.
 func (w *Writer) seenPart(e *entry) (_ entry, ok bool) {
-	if isSeen := w.mayReplace(e); isSeen || !w.RecordsResets {
-		return *e, isSeen
+	if w.mayReplace(e) {
+		return *e, true
 	}
 
 	s, ok, err := e.SeenPart(w.Seen)

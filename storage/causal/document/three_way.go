@@ -37,7 +37,7 @@ type ReadState struct {
 	IsMissing bool
 }
 
-// Summarize returns the summary of a read of the document o, given its live entries. It requires format level 11.
+// Summarize returns the summary of a read of the document o, given its live entries.
 func Summarize(o *causal.Object, live []causal.Sibling) causal.Summary {
 	summary := causal.Summary{Checksum: o.EntryChecksum(live)}
 	if slices.ContainsFunc(live, func(s causal.Sibling) bool { return s.Stripped }) {
@@ -104,9 +104,9 @@ func (w *Writer) loadReplaced(seen *Document) error {
 	case w.Read.Summary.IsAmbiguous && len(records) > 0:
 		return ErrOldContext
 	case hasAllEntries && w.hasAllSums:
-	case w.Read.IsMissing && w.RecordsHistory:
+	case w.Read.IsMissing:
 		w.RewritesBefore = math.MaxUint64
-	case !w.Read.IsMissing && w.Read.Summary != causal.Summary{}:
+	case w.Read.Summary != causal.Summary{}:
 		return ErrOldContext
 	}
 

@@ -27,7 +27,7 @@ type snapshot struct {
 	actor        causal.Actor
 	clock        uint64 // also the last counter of all actors
 	now          int64  // Unix milliseconds
-	lacksHistory bool   // a deliberate fault: the replica writes as at format level 10
+	lacksHistory bool   // the replica keeps only what format level 10 has; see withoutHistory
 }
 
 // heldRead is what a client keeps of a read.
@@ -55,7 +55,7 @@ func (s snapshot) read() *heldRead {
 // write applies an update, a put ("put {...}"), a put that writes all fields again ("rewrite {...}"), or "delete".
 func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 	write := causal.Write{Op: causal.OpID{1, byte(s.actor), byte(s.clock), byte(s.clock >> 8)}, Policy: causal.Merge, Generation: 1}
-	w := &Writer{Op: write.Op, Renderer: ForReads, RecordsHistory: !s.lacksHistory, RecordsResets: !s.lacksHistory, Mint: func() (causal.Dot, causal.Stamp, error) {
+	w := &Writer{Op: write.Op, Renderer: ForReads, Mint: func() (causal.Dot, causal.Stamp, error) {
 		s.clock++
 		return causal.Dot{Actor: s.actor, Counter: s.clock}, causal.Stamp(s.clock << 16), nil
 	}}
@@ -73,14 +73,10 @@ func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 	case "delete":
 		write.Dot, write.Stamp, _ = w.Mint()
 		write.Tombstone = true
-		if !s.lacksHistory {
-			if write.Resets, err = s.o.ResetCounters(s.o.Siblings, w.Seen); err != nil {
-				return s, err
-			}
+		if write.Resets, err = s.o.ResetCounters(s.o.Siblings, w.Seen); err != nil {
+			return s, err
 		}
-		if next = s.o.Put(write); !s.lacksHistory {
-			next = RecordDelete(s.o, next, &write, s.now)
-		}
+		next = RecordDelete(s.o, s.o.Put(write), &write, s.now)
 	case "rewrite":
 		w.RewritesBefore = math.MaxUint64
 		fallthrough
@@ -96,10 +92,15 @@ func (s snapshot) write(text string, read *heldRead) (snapshot, error) {
 			return d.Apply(u, w)
 		})
 	}
-	if err == nil {
-		s.o = next
+	if err != nil {
+		return s, err
 	}
-	return s, err
+
+	s.o = next
+	if s.lacksHistory {
+		s.o = withoutHistory(next)
+	}
+	return s, nil
 }
 
 func (s snapshot) mustWrite(t *testing.T, texts ...string) snapshot {

@@ -89,13 +89,13 @@ type counterNode struct {
 
 // counterWorld is the state of a model. Its methods change it, and report false if the step is not possible.
 type counterWorld struct {
-	t             testing.TB
-	recordsResets bool // the cluster has format level 11
-	size          int
-	nodes         [3]counterNode
-	held          *counterCopy // what the client has read
-	now           time.Time
-	rounds        uint64
+	t         testing.TB
+	lacksRuns bool // the replicas keep only what format level 10 has; see withoutRuns
+	size      int
+	nodes     [3]counterNode
+	held      *counterCopy // what the client has read
+	now       time.Time
+	rounds    uint64
 
 	retryable   int // the latest increment, or -1 once it can no longer be retried
 	retryableAt time.Time
@@ -105,8 +105,8 @@ type counterWorld struct {
 	rejected int // resets, because of their context
 }
 
-func newCounterWorld(t testing.TB, size int, recordsResets bool) counterWorld {
-	w := counterWorld{t: t, size: size, recordsResets: recordsResets, now: time.UnixMilli(1e12), retryable: -1}
+func newCounterWorld(t testing.TB, size int) counterWorld {
+	w := counterWorld{t: t, size: size, now: time.UnixMilli(1e12), retryable: -1}
 	for n, actor := range statespace.Actors() {
 		w.nodes[n].dot.Actor = causal.Actor(actor)
 	}
@@ -135,7 +135,7 @@ func (w *counterWorld) write(n int, req *writeRequest, isRetry bool) bool {
 	stamp := max(causal.StampOf(w.now), node.object.MaxStamp())
 	m := mutation{
 		req: req, bucket: ring.Bucket{Policy: ring.PolicyMerge, Generation: 1}, protocol: ProtocolQuorum, now: w.now,
-		mayHaveCopy: isRetry, recordsResets: w.recordsResets,
+		mayHaveCopy: isRetry,
 		nextDot: func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
 			node.dot.Counter++
 			stamp = max(stamp, seen.Stamp()).Next()
@@ -148,11 +148,24 @@ func (w *counterWorld) write(n int, req *writeRequest, isRetry bool) bool {
 		return false
 	}
 	must.Do(w.t, err)
-	if !w.recordsResets && (next.HasRuns() || len(next.Resets) > 0 || next.Seen().HasCounters) {
-		w.t.Fatal("a write at format level 10 has used an encoding of level 11")
+	if w.lacksRuns {
+		next = withoutRuns(next)
 	}
 	node.object = must.Get(causal.Decode(next.Append(nil)))(w.t)
 	return true
+}
+
+// withoutRuns returns a document as format level 10 stores it: its counters have no runs, and it has no resets and no history.
+func withoutRuns(o *causal.Object) *causal.Object {
+	old := *o
+	old.History = nil
+	old.Resets = nil
+	old.Siblings = slices.Clone(o.Siblings)
+	for i := range old.Siblings {
+		s := &old.Siblings[i]
+		s.Meta = slices.DeleteFunc(slices.Clone(s.Meta), func(p causal.Pair) bool { return p.Name == "~" })
+	}
+	return &old
 }
 
 func (w *counterWorld) sendIncrement(n, id int, isRetry bool) bool {
@@ -230,6 +243,10 @@ func (w *counterWorld) putBack(n int) bool {
 // addContext reports false if the coordinator would first fetch what the client has read, which is a step of its own.
 func (w *counterWorld) addContext(n int, req *writeRequest, read *counterCopy) bool {
 	req.clientContext = new(read.object.Seen())
+	if read.object != nil {
+		req.clientContext.Summary = document.Summarize(read.object, read.object.Live(0))
+	}
+
 	stored := w.nodes[n].object
 	if !req.needsSeenEntries() || req.findsSeenEntries(stored, w.now.UnixMilli()) {
 		return true

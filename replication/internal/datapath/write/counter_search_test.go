@@ -38,8 +38,8 @@ var counterSearches = []counterSearch{
 	{"trims", 4, counterScope{increments: 1, resets: 1, restarts: 1, rounds: 1}, counterScope{increments: 1, retries: 1, resets: 2, restarts: 1, rounds: 2}, []counterWrite{resetByDrop}, gc.Trim},
 }
 
-func (s counterSearch) model(t *testing.T, scope counterScope, recordsResets bool) statespace.Model[counterWorld] {
-	initial := newCounterWorld(t, 2, recordsResets)
+func (s counterSearch) model(t *testing.T, scope counterScope) statespace.Model[counterWorld] {
+	initial := newCounterWorld(t, 2)
 	for range s.retired {
 		initial.increment(0)
 		initial.restart(0)
@@ -102,32 +102,27 @@ func TestSearch_Counters(t *testing.T) {
 			if statespace.Depth() > statespace.Quick {
 				scope = s.full
 			}
-			s.model(t, scope, true).Explore().Report(t)
+			s.model(t, scope).Explore().Report(t)
 		})
 	}
 }
 
-// The search finds both faults of format level 10: a concurrent increment brings back what a reset has seen, and a reset with
-// a context has no effect after two folds, without any other write.
-func TestSearch_CountersBelowLevel11(t *testing.T) {
-	for _, s := range counterSearches {
-		if s.name != "resets" && s.name != "folds at rest" {
-			continue
-		}
-		s.writes = []counterWrite{resetByDrop}
-		s.quick.resets = 1
+// Without the runs, the search finds that a concurrent increment brings back what a reset has seen.
+func TestSearch_CountersWithoutRuns(t *testing.T) {
+	s := counterSearch{writes: []counterWrite{resetByDrop}}
+	model := s.model(t, counterScope{increments: 1, resets: 1})
+	model.Initial.lacksRuns = true
 
-		finding := s.model(t, s.quick, false).Explore().Findings[statespace.Verdict{Cause: causeTooHigh}]
-		if finding == nil {
-			t.Fatalf("the search of %s has found no fault", s.name)
-		}
-		t.Logf("%s:\n%s", s.name, strings.Join(finding.History, "\n"))
+	finding := model.Explore().Findings[statespace.Verdict{Cause: causeTooHigh}]
+	if finding == nil {
+		t.Fatal("the search has found no fault")
 	}
+	t.Log(strings.Join(finding.History, "\n"))
 }
 
 // A trim does not fold again while one replica lacks a reset of the last fold, even if the actor of that reset is writing.
 func TestCounters_TrimComparesResetsOfFold(t *testing.T) {
-	w := newCounterWorld(t, 2, true)
+	w := newCounterWorld(t, 2)
 	for i := range 3 {
 		w.increment(0)
 		w.restart(0)
@@ -161,7 +156,7 @@ func TestCounters_TrimComparesResetsOfFold(t *testing.T) {
 // A reset succeeds for as long as the counter lists all increments since its read, and no longer.
 func TestCounters_OldContextIsRejected(t *testing.T) {
 	for increments, want := range map[int]bool{causal.MaxListedIncrements: true, causal.MaxListedIncrements + 1: false} {
-		w := newCounterWorld(t, 2, true)
+		w := newCounterWorld(t, 2)
 		w.increment(0)
 		w.read(0)
 		for range increments {
@@ -228,7 +223,7 @@ func (w *counterWalk) takeStep() (step string) {
 	case x < 41 && w.read(n):
 		w.reads = append(w.reads[max(0, len(w.reads)-2):], w.held)
 		return "read"
-	case x < 50 && !w.recordsResets:
+	case x < 50 && w.lacksRuns:
 		return "nothing"
 	case x < 48:
 		return w.resetAtRandom(n)
@@ -257,14 +252,18 @@ func TestCounters_RandomSchedules(t *testing.T) {
 	resets, rejected := 0, 0
 
 	for i := range uint64(seeds.Count(t, 300)) {
-		w := &counterWalk{counterWorld: newCounterWorld(t, 3, i%3 > 0), r: rand.New(rand.NewPCG(first+i, 0))}
+		w := &counterWalk{counterWorld: newCounterWorld(t, 3), r: rand.New(rand.NewPCG(first+i, 0))}
+		w.lacksRuns = i%3 == 0
 		for step := range steps {
-			if step == steps/3 && !w.recordsResets {
+			if step == steps/3 && w.lacksRuns {
 				w.converge()
 				w.wait()
+				if w.nodes[0].object.HasRuns() {
+					t.Fatal("a counter of format level 10 has runs")
+				}
 				w.reads = nil
 				w.held = nil
-				w.recordsResets = true
+				w.lacksRuns = false
 			}
 
 			w.takeStep()
@@ -281,23 +280,21 @@ func TestCounters_RandomSchedules(t *testing.T) {
 // BenchmarkIncrement measures what an increment costs a coordinator and one replica, apart from their I/O.
 func BenchmarkIncrement(b *testing.B) {
 	for _, increments := range []int{1, 300} {
-		for level, recordsResets := range []bool{false, true} {
-			b.Run(fmt.Sprintf("increments=%d/level=%d", increments, 10+level), func(b *testing.B) {
-				w := newCounterWorld(b, 2, recordsResets)
-				for range increments {
-					w.nodes[0].dot.Counter += 1000 // the writes of other keys in the partition
-					w.write(0, w.newRequest(resetByDrop.op, `{"inc":{"n":1}}`, w.nextID(0)), false)
-				}
+		b.Run(fmt.Sprintf("increments=%d", increments), func(b *testing.B) {
+			w := newCounterWorld(b, 2)
+			for range increments {
+				w.nodes[0].dot.Counter += 1000 // the writes of other keys in the partition
+				w.write(0, w.newRequest(resetByDrop.op, `{"inc":{"n":1}}`, w.nextID(0)), false)
+			}
 
-				var size int
-				req := w.newRequest(resetByDrop.op, `{"inc":{"n":1}}`, w.nextID(0))
-				for b.Loop() {
-					next := w
-					next.write(0, req, false)
-					size = len(causal.Join(w.nodes[0].object, next.nodes[0].object).Append(nil))
-				}
-				b.ReportMetric(float64(size), "bytes/object")
-			})
-		}
+			var size int
+			req := w.newRequest(resetByDrop.op, `{"inc":{"n":1}}`, w.nextID(0))
+			for b.Loop() {
+				next := w
+				next.write(0, req, false)
+				size = len(causal.Join(w.nodes[0].object, next.nodes[0].object).Append(nil))
+			}
+			b.ReportMetric(float64(size), "bytes/object")
+		})
 	}
 }

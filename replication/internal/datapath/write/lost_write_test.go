@@ -63,18 +63,6 @@ func inSchedule(t *testing.T, size int, policy string, f func(s *schedule)) {
 	})
 }
 
-// inScheduleAtEachLevel runs f on a document of three replicas, at each format level. From level 11, a put rewrites its
-// unchanged fields while a primary is down, so only the previous level shows whether its pins alone protect them.
-func inScheduleAtEachLevel(t *testing.T, f func(s *schedule)) {
-	for level := ring.MinLevel; level <= ring.Level; level++ {
-		inSchedule(t, 3, ring.PolicyMerge, func(s *schedule) {
-			s.t.Logf("format level %d", level)
-			s.HoldLevel(s.t, level)
-			f(s)
-		})
-	}
-}
-
 // try runs an attempt with n as its coordinator.
 func (s *schedule) try(n *nodetest.Node, w namedWrite, kind attemptKind) error {
 	o := request.WriteOptions{OpID: w.name, Context: w.context, Attempt: n.AttemptWithin(5 * time.Second).Attempt}
@@ -341,7 +329,8 @@ func TestLostWrite_PutKeepsUnchangedField(t *testing.T) {
 }
 
 // The first attempt of a removal runs after its retry, and removes an entry that is newer than the pin. A later put must
-// not rely on that entry, even if the removal's first version is older than the horizon of its pin.
+// not rely on that entry, even if the removal's first version is older than the horizon of its pin. Here the put also knows
+// that a primary is down; TestMutation_PutKeepsEntryNewerThanPin shows that the pin alone suffices.
 func TestLostWrite_PutKeepsEntryNewerThanPin(t *testing.T) {
 	for name, tc := range map[string]struct {
 		write, removal, put string
@@ -352,7 +341,7 @@ func TestLostWrite_PutKeepsEntryNewerThanPin(t *testing.T) {
 		"old pin": {`{"set":{"qty":2}}`, `{"drop":["qty"]}`, `{"owner":"p","qty":2}`, causal.PinHorizon + time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inScheduleAtEachLevel(t, func(s *schedule) {
+			inSchedule(t, 3, ring.PolicyMerge, func(s *schedule) {
 				// Only b stores the retry.
 				y := updateOf("y", tc.removal)
 				hold := s.b.Machine.Hold(message.MethodJoin)

@@ -3,7 +3,6 @@ package write_test
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -179,32 +178,6 @@ func TestMerge_PutsRewriteAfterPrimaryReturns(t *testing.T) {
 		time.Sleep(time.Minute)
 		if third := put(); second == first || third != second {
 			t.Errorf("the ETags are %s before the fault, %s just after it, and %s a minute later", first, second, third)
-		}
-	})
-}
-
-// Below the gate, nothing that the previous release cannot decode is stored or issued.
-func TestMerge_NoHistoryBelowGate(t *testing.T) {
-	nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-		held := p[0].Agent.ClusterState().Clone()
-		held.Version++
-		held.Format = ring.MinLevel
-		held.Settings.HoldLevel = ring.MinLevel
-		held = must.Get(held.Seal())(t)
-		for _, n := range c.Nodes {
-			must.Do(t, n.Agent.Adopt(t.Context(), held.Raw()))
-		}
-
-		putDocument(t, p[0], key, `{"f":1,"n":30.0,"s":[1,2,3]}`, request.WriteOptions{})
-		must.Do(t, p[0].MergeUpdate(t, key, `{"remove":{"s":[1]},"inc":{"n":1}}`, retryOptions))
-		putDocument(t, p[0], key, `{"n":31,"s":[2,3]}`, request.WriteOptions{W: request.All})
-
-		state := p[0].Agent.ClusterState()
-		stored := must.Get(p[0].Store.Read(t.Context(), key))(t)
-		seen := must.Get(causal.ParseToken(string(readContext(t, p[0], key).Context), state.Secret, key.Bucket, stored.Generation, key.Key))(t)
-		hasOrigin := slices.ContainsFunc(stored.Siblings, func(s causal.Sibling) bool { return s.Origin != nil })
-		if hasOrigin || stored.History != nil || seen.Summary != (causal.Summary{}) {
-			t.Errorf("at level %d, the document is %+v, and its context %+v", state.Format, stored, seen)
 		}
 	})
 }

@@ -292,7 +292,7 @@ func (s *winnerSearch) mutationOf(st *winnerState, found *causal.Object) mutatio
 	}
 
 	bucket := ring.Bucket{Policy: ring.PolicySiblings, Generation: 1}
-	plan := must.Get(newPlan(req, &planInput{bucket: bucket, level: ring.Level, replicas: numNodes}))(s.t)
+	plan := must.Get(newPlan(req, &planInput{bucket: bucket, replicas: numNodes}))(s.t)
 	return mutation{
 		req: req, protocol: plan.Protocol, isExclusive: plan.isExclusive, bucket: bucket, now: timeAt(0), nextDot: nextDot,
 		mayHaveCopy: s.hasRetry && st.slot == s.attempts-1,
