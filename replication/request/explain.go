@@ -21,7 +21,7 @@ type Explanation struct {
 	Preference []PreferenceNode `json:"preference"`         // the preference list, followed by any other new or former replicas during a layout change
 	Replicas   []ReplicaState   `json:"replicas"`           // each node's copy of the key
 	Answers    []WouldAnswer    `json:"answers"`            // what a read of the key would return, for each R that the bucket allows
-	Summary    *KeySummary      `json:"summary,omitempty"`  // what the key holds; nil if the responding node runs release 0.13.0
+	Summary    *KeySummary      `json:"summary,omitempty"`  // what the key holds
 }
 
 // KeySummary says what a key holds, which replicas are behind, and which reads are stale.

@@ -20,7 +20,7 @@ type Index struct {
 	Name       string   `json:"name"`               // the index's name, which is unique in its bucket
 	Fields     []string `json:"fields"`             // each a path, optionally followed by ":number" or ":time"
 	Generation uint64   `json:"generation"`         // distinguishes the index from a dropped one of the same name
-	Level      int      `json:"level,omitempty"`    // the format level whose rules it keeps; 0 if a node of release 0.13.0 has responded
+	Level      int      `json:"level,omitempty"`    // the format level whose rules it keeps
 	Outdated   bool     `json:"outdated,omitempty"` // a new index with the same fields could list other keys, or sort them differently
 	Ready      bool     `json:"ready"`              // enough live nodes have built it for a query with the bucket's read quorum
 	Progress   float64  `json:"progress"`           // the estimated fraction of the build that the live nodes have done

@@ -202,7 +202,6 @@ type HintStatus struct {
 	Oldest  time.Duration `json:"oldest_ns"`         // the age of the oldest hint
 	Targets []HintTarget  `json:"targets,omitempty"` // the number of hints for each destination node
 	// MajorityLag is the age from which every hinted write is also on a majority of its primaries, where a scan finds it.
-	// Release 0.13.0 leaves it nil.
 	MajorityLag *time.Duration `json:"majority_lag_ns,omitempty"`
 }
 

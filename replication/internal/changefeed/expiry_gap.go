@@ -56,7 +56,7 @@ func (c *Consumer) updateGapMembers() {
 }
 
 // appendGap turns the cursor of a consumer that is in a gap into one for completeFrom, which ends with the cursor of the
-// actual positions. Release 0.13.0 ignores that suffix, and so continues after the gap without another reset.
+// actual positions.
 func (c *Consumer) appendGap(cur *cursor) {
 	actual := *cur
 	actual.after = ""

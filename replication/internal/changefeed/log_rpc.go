@@ -35,7 +35,7 @@ type logRequest struct {
 
 	Renewals bool `json:"renewals,omitempty"` // include TTL renewals
 
-	KnownGap causal.Stamp `json:"known_gap,omitempty"` // see storage.ChangesFrom; release 0.13.0 ignores it
+	KnownGap causal.Stamp `json:"known_gap,omitempty"` // see storage.ChangesFrom
 }
 
 // logResponse is a page of a member's change log. Its exported fields are the JSON header.
@@ -47,7 +47,7 @@ type logResponse struct {
 	Copies    causal.Stamp `json:"copies"`
 	Truncated bool         `json:"forgotten,omitempty"` // changes after the requested position may be missing
 
-	// HasRenewals means that the member began to log TTL renewals before the requested position. Release 0.13.0 omits it.
+	// HasRenewals means that the member began to log TTL renewals before the requested position.
 	HasRenewals bool `json:"has_renewals,omitempty"`
 
 	changes []storage.Change

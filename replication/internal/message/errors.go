@@ -74,8 +74,8 @@ func IsTimeout(err error) bool {
 	return hasCode(err, codeTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// Two errors have no code of their own, and release 0.13.0 sends and matches only their text. These texts are therefore part
-// of the wire format. Any further error on which a node acts needs a code.
+// Two errors have no code of their own, and nodes match their text. These texts are therefore part of the wire format. Any
+// further error on which a node acts needs a code.
 const (
 	textStalled  = "disk is stalled"
 	textNoEpochs = "the partition's GC epochs are not known yet"

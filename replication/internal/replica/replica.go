@@ -92,7 +92,7 @@ func (r *Replica) WithEpochCheck(handler rpc.Handler) rpc.Handler {
 }
 
 // HandlePing handles a health probe. It responds with the wall clock time, or with an error if the store has failed.
-// The time is sent twice, because release 0.13.0 expects two fields.
+// The response has the time twice; see message.MethodPing.
 func (r *Replica) HandlePing(_ context.Context, req *rpc.Request) ([]byte, error) {
 	r.opts.Health.ObservePing(req.From)
 	if err := r.opts.Store.Fault.Err(); err != nil {

@@ -26,7 +26,7 @@ func (r *Replica) HandleJoin(ctx context.Context, req *rpc.Request) ([]byte, err
 		return nil, message.Rejection{Err: err}
 	}
 
-	// The previous release serves requests at any format level, but we would log its write in the current formats.
+	// A node with an outdated state must store nothing that its earlier release cannot read.
 	if err := r.opts.Peers.ClusterState().CheckUpgraded(); err != nil {
 		return nil, message.Rejection{Err: fmt.Errorf("%w: %w", request.ErrNotReady, err)}
 	}

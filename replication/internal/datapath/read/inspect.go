@@ -12,7 +12,7 @@ import (
 // This file lets "henge explain" see the copies of a key as a get does, without merging or repairing them.
 
 // FetchCopy returns what another node would contribute to the read: its object if it is a primary, and otherwise its hint's.
-// It sends the request of an ordinary read, which the previous release serves too.
+// It sends the request of an ordinary read.
 func (rp *Path) FetchCopy(ctx context.Context, q *Request, id ring.NodeID) (*causal.Object, error) {
 	read := message.ReadRequest{Key: q.Key}
 	body := message.AppendEpochs(read.Encode(), q.Placement.Partition, rp.Store.Epochs.Of(q.Placement.Partition))
