@@ -12,7 +12,6 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/lab"
-	"github.com/hengedb/henge/ring"
 )
 
 // exec runs commands, which are separated by "|", in a transaction, and returns the reply to EXEC.
@@ -33,22 +32,18 @@ func dialLab(t *testing.T, l *lab.Lab, n *lab.Node) *client {
 	return &client{conn, t, bufio.NewReader(conn)}
 }
 
-// testAtBothLevels calls f with a client of each of three nodes, at the previous release's format level and at this one's.
-func testAtBothLevels(t *testing.T, f func(t *testing.T, l *lab.Lab, level int, clients []*client)) {
+// testOnThreeNodes calls f with a client of each of three nodes.
+func testOnThreeNodes(t *testing.T, f func(t *testing.T, l *lab.Lab, clients []*client)) {
 	t.Helper()
-	for _, level := range []int{ring.MinLevel, ring.Level} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			lab.Test(t, lab.Options{Nodes: 3, Seed: 1, HoldLevel: level}, func(t *testing.T, l *lab.Lab) {
-				var clients []*client
-				for _, n := range l.Nodes() {
-					c := dialLab(t, l, n)
-					c.expect("SET creates-bucket 1", "+OK")
-					clients = append(clients, c)
-				}
-				f(t, l, level, clients)
-			})
-		})
-	}
+	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		var clients []*client
+		for _, n := range l.Nodes() {
+			c := dialLab(t, l, n)
+			c.expect("SET creates-bucket 1", "+OK")
+			clients = append(clients, c)
+		}
+		f(t, l, clients)
+	})
 }
 
 // raceExec runs the same transaction on all clients at once.
@@ -64,7 +59,7 @@ func raceExec(clients []*client, commands string) []string {
 
 // Of three clients that read and delete a one-time code at once, exactly one gets it, whatever comes in between.
 func TestExec_OneTimeCode(t *testing.T) {
-	testAtBothLevels(t, func(t *testing.T, _ *lab.Lab, _ int, clients []*client) {
+	testOnThreeNodes(t, func(t *testing.T, _ *lab.Lab, clients []*client) {
 		for _, commands := range []string{
 			"GET code|DEL code",
 			"GET code|SET other 1|PING|GET third|DEL code",
@@ -86,23 +81,45 @@ func TestExec_OneTimeCode(t *testing.T) {
 	})
 }
 
-// No other client's increment comes between those of a transaction, and none fails on a contended key. Below its gate,
-// no coordinator receives a sequence.
+// raceIncrements runs a transaction with two increments of k on all clients at once, and fails if another comes between them.
+func raceIncrements(t *testing.T, clients []*client) {
+	t.Helper()
+	for _, reply := range raceExec(clients, "INCR k|GET other|INCR k|EXPIRE k 60 NX") {
+		var first, second int
+		if _, err := fmt.Sscanf(reply, "[:%d nil :%d", &first, &second); err != nil || second != first+1 {
+			t.Fatalf("got %s", reply)
+		}
+	}
+}
+
+// No other client's increment comes between those of a transaction, and none fails on a contended key.
 func TestExec_ContendedKey(t *testing.T) {
-	testAtBothLevels(t, func(t *testing.T, l *lab.Lab, level int, clients []*client) {
+	testOnThreeNodes(t, func(t *testing.T, l *lab.Lab, clients []*client) {
 		clients = append(clients, dialLab(t, l, l.Nodes()[0]), dialLab(t, l, l.Nodes()[1]))
 		const rounds = 10
 		for range rounds {
-			for _, reply := range raceExec(clients, "INCR k|GET other|INCR k|EXPIRE k 60 NX") {
-				var first, second int
-				if _, err := fmt.Sscanf(reply, "[:%d nil :%d", &first, &second); err != nil || second != first+1 {
-					t.Fatalf("got %s", reply)
-				}
-			}
+			raceIncrements(t, clients)
 		}
 
 		clients[0].expect("GET k", fmt.Sprint(2*rounds*len(clients)))
-		if queued := sumCounters(t, l.Nodes(), "henge_updates_total"); (queued > 0) != (level == ring.Level) {
+		if sumCounters(t, l.Nodes(), "henge_updates_total") == 0 {
+			t.Error("the coordinators have evaluated no updates")
+		}
+	})
+}
+
+// The same holds if no coordinator can queue the transactions, because their bucket does not exist yet.
+func TestExec_ContendedKeyWithoutQueue(t *testing.T) {
+	testOnThreeNodes(t, func(t *testing.T, l *lab.Lab, clients []*client) {
+		for db := 1; db <= 5; db++ {
+			for _, c := range clients {
+				c.expect(fmt.Sprint("SELECT ", db), "+OK")
+			}
+			raceIncrements(t, clients)
+			clients[0].expect("GET k", fmt.Sprint(2*len(clients)))
+		}
+
+		if queued := sumCounters(t, l.Nodes(), "henge_updates_total"); queued > 0 {
 			t.Errorf("the coordinators have evaluated %d updates", queued)
 		}
 	})
@@ -110,7 +127,7 @@ func TestExec_ContendedKey(t *testing.T) {
 
 // A key does not expire between the commands of a transaction, which would leave a rate limit without a TTL.
 func TestExec_NoExpiryInBetween(t *testing.T) {
-	testAtBothLevels(t, func(t *testing.T, l *lab.Lab, _ int, clients []*client) {
+	testOnThreeNodes(t, func(t *testing.T, l *lab.Lab, clients []*client) {
 		for _, pair := range [][2]int{{0, 1}, {0, 2}, {1, 2}} {
 			l.Net.SetDistance(l.Names()[pair[0]], l.Names()[pair[1]], 10*time.Millisecond)
 		}
@@ -128,7 +145,7 @@ func TestExec_NoExpiryInBetween(t *testing.T) {
 
 // Another client never sees the value of a SET without the TTL of the EXPIRE that follows it, or the gap after a DEL.
 func TestExec_PlainWritesAreOneWrite(t *testing.T) {
-	testAtBothLevels(t, func(t *testing.T, l *lab.Lab, _ int, clients []*client) {
+	testOnThreeNodes(t, func(t *testing.T, l *lab.Lab, clients []*client) {
 		clients[0].expect("SET k v EX 100", "+OK")
 		done := make(chan struct{})
 		go func() {

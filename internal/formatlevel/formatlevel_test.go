@@ -1,30 +1,16 @@
 package formatlevel
 
 import (
-	"fmt"
-	"os"
-	"strings"
+	"slices"
 	"testing"
 )
 
-// The changelog has one item for each gate, under the heading of that gate's level.
-func TestGates_ListedInChangelog(t *testing.T) {
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	fixes := map[int][]string{}
-	for _, g := range gates() {
-		fixes[g.level] = append(fixes[g.level], g.fix)
-	}
-
-	for level, want := range fixes {
-		heading := fmt.Sprintf("### Fixes that wait for format level %d", level)
-		_, section, _ := strings.Cut(string(changelog), heading)
-		section, _, _ = strings.Cut(section, "\n#")
-		if got := strings.Count(section, "\n- "); got != len(want) {
-			t.Errorf("CHANGELOG.md has %d items under %q, want one for each of:\n%s", got, heading, strings.Join(want, "\n"))
+// A fix waits until the cluster has reached its gate.
+func TestWaitingFixes_BelowTheirGates(t *testing.T) {
+	table := []gate{{2, "a"}, {3, "b"}, {2, "c"}}
+	for level, want := range map[int][]string{1: {"a", "b", "c"}, 2: {"b"}, 3: nil} {
+		if got := fixesAbove(level, table); !slices.Equal(got, want) {
+			t.Errorf("at level %d, got %q, want %q", level, got, want)
 		}
 	}
 }

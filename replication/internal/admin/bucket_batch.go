@@ -107,9 +107,7 @@ func (q *creationQueue) chooseBatch(state *ring.State, c *creation) (buckets []r
 	for _, other := range q.waiting[:min(len(q.waiting), maxBatchedCreations-1)] {
 		b := other.bucket
 		_, exists := state.Bucket(b.Name)
-		conflicts := slices.ContainsFunc(buckets, func(chosen ring.Bucket) bool {
-			return chosen != b && (chosen.Name == b.Name || !state.CanCreateTogether(chosen, b))
-		})
+		conflicts := slices.ContainsFunc(buckets, func(chosen ring.Bucket) bool { return chosen != b && chosen.Name == b.Name })
 		if exists || conflicts {
 			continue
 		}

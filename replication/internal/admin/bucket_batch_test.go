@@ -50,39 +50,28 @@ func loggedBuckets(count int) (logged []ring.Bucket) {
 	return logged
 }
 
-// Concurrent calls share one version once the upgrade is final. Each bucket has its own log in either case, and every node
-// has the bucket when its call returns.
+// Concurrent calls share one version. Each bucket has its own log, and every node has the bucket when its call returns.
 func TestBucketBatch_SharesOneVersion(t *testing.T) {
 	const count = 8
-	for name, tc := range map[string]struct {
-		isUpgrading bool
-		versions    int
-	}{"current level": {false, 1}, "previous level": {true, count}} {
-		t.Run(name, func(t *testing.T) {
-			withCluster(t, 3, func(t *testing.T, c *testCluster) {
-				if tc.isUpgrading {
-					c.beginUpgrade(ring.MinLevel)
-				}
-				created, errs := c.createWhileBusy(loggedBuckets(count))
-				if err := errors.Join(errs...); err != nil {
-					t.Fatal(err)
-				}
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		created, errs := c.createWhileBusy(loggedBuckets(count))
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
 
-				versions := map[uint64]bool{}
-				logs := map[uint64]bool{}
-				for _, b := range created {
-					versions[b.Generation] = true
-					logs[b.Changes] = true
-					if got, err := c.nodes[2].Bucket(b.Name); err != nil || got != b {
-						t.Errorf("another node has %+v, %v; want %+v", got, err, b)
-					}
-				}
-				if len(versions) != tc.versions || len(logs) != count {
-					t.Errorf("%d versions have enabled %d logs, want %d and %d", len(versions), len(logs), tc.versions, count)
-				}
-			})
-		})
-	}
+		versions := map[uint64]bool{}
+		logs := map[uint64]bool{}
+		for _, b := range created {
+			versions[b.Generation] = true
+			logs[b.Changes] = true
+			if got, err := c.nodes[2].Bucket(b.Name); err != nil || got != b {
+				t.Errorf("another node has %+v, %v; want %+v", got, err, b)
+			}
+		}
+		if len(versions) != 1 || len(logs) != count {
+			t.Errorf("%d versions have enabled %d logs, want 1 and %d", len(versions), len(logs), count)
+		}
+	})
 }
 
 // Each call gets the result that it would get alone.

@@ -89,19 +89,18 @@ func TestFormatLevel_RisesAfterRollbackPeriod(t *testing.T) {
 	})
 }
 
-// The status names every fix that waits for the format level, until that has risen.
+// The status names every fix that waits for the format level, until that has risen. If there are none, it announces none.
 func TestFormatLevel_StatusNamesWaitingFixes(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		fixes := formatlevel.WaitingFixes(ring.MinLevel)
-		if len(fixes) == 0 {
-			t.Fatalf("no fix waits for level %d", ring.Level)
-		}
-
 		c.beginUpgrade(0)
 		n := c.nodes[0]
 		for _, lastLevel := range []int{ring.MinLevel, ring.Level} {
 			c.reportLevels(ring.Level, ring.Level, lastLevel)
 			notice := n.Status(t.Context()).HeldBack
+			if notice == "" || strings.Contains(notice, "These fixes") != (len(fixes) > 0) {
+				t.Errorf("with a node at level %d and %d waiting fixes, the status says: %s", lastLevel, len(fixes), notice)
+			}
 			for _, fix := range fixes {
 				if !strings.Contains(notice, fix) {
 					t.Errorf("with a node at level %d, the status lacks %q: %s", lastLevel, fix, notice)

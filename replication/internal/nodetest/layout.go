@@ -23,20 +23,6 @@ func (c *Cluster) UpdateSettings(t *testing.T, change func(*ring.Settings), node
 	}
 }
 
-// HoldLevel gives all nodes a cluster state that stays at the given format level.
-func (c *Cluster) HoldLevel(t *testing.T, level int) {
-	t.Helper()
-	next := c.Nodes[0].Agent.ClusterState().Clone()
-	next.Version++
-	next.Format = level
-	next.Settings.HoldLevel = level
-	next = must.Get(next.Seal())(t)
-
-	for _, n := range c.Nodes {
-		must.Do(t, n.Agent.Adopt(t.Context(), next.Raw()))
-	}
-}
-
 // LayoutEntry returns the layout entry of a key's partition.
 func (c *Cluster) LayoutEntry(key string) ring.Entry {
 	d := c.Nodes[0].Agent.ClusterState()

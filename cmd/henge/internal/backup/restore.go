@@ -13,7 +13,6 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -405,7 +404,7 @@ func (r *restoreRun) writeOptions(p *bucketRestore) request.WriteOptions {
 
 	// The condition that keeps existing values can miss a put during a fault, which must then win by its timestamp.
 	keepsExisting := !r.Replace && p.catchUp == nil
-	if keepsExisting && p.settings.Policy == ring.PolicyLWW && r.view.status().Level >= formatlevel.BackdatedCreates {
+	if keepsExisting && p.settings.Policy == ring.PolicyLWW {
 		o.Backdate = p.chain[len(p.chain)-1].Began
 	}
 	return o
