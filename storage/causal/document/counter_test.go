@@ -207,6 +207,21 @@ func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
 	t.Logf("%d increments were duplicated, %d objects folded; the counter had at most %d entries", duplicates, folds, longest)
 }
 
+// Two actors have applied one increment and know that. It counts once, also after both have added more than they can list.
+func TestCounter_DuplicateLeavesOneList(t *testing.T) {
+	one, other := applyOnBoth(t, `{"set":{"keep":1}}`, `{"inc":{"n":1000}}`)
+	joinBoth(t, one, other)
+
+	for round := 1; round <= 2; round++ {
+		for range maxOps {
+			must(t, one.update(t, oneIncrement), other.update(t, oneIncrement))
+		}
+		if got, want := joinBoth(t, one, other), fmt.Sprintf(`{"keep":1,"n":%d}`, 1000+2*round*maxOps); got != want {
+			t.Errorf("round %d: got %s, want %s", round, got, want)
+		}
+	}
+}
+
 // A live actor keeps incrementing its entry, whose sum includes operations that are no longer listed. Folding that
 // entry would count them twice.
 func TestShrink_SkipsLiveActors(t *testing.T) {
