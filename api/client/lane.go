@@ -40,7 +40,7 @@ func (s *requestSlots) of(l lane, limit int) chan struct{} {
 // even after an error.
 func (c *Client) sendHTTP(o *operation, n *node, r *http.Request, progress *attemptProgress) (*http.Response, error) {
 	if c.maxRequests == 0 {
-		return o.send(c.http, r, progress)
+		return o.send(c.http, r)
 	}
 
 	slots := n.slots.of(o.lane, c.maxRequests)
@@ -54,9 +54,9 @@ func (c *Client) sendHTTP(o *operation, n *node, r *http.Request, progress *atte
 	}
 
 	if o.lane == laneCalls {
-		return o.send(c.http, r, progress)
+		return o.send(c.http, r)
 	}
-	return o.send(c.unlimitedHTTP, r, progress)
+	return o.send(c.unlimitedHTTP, r)
 }
 
 // releaseSlot frees the slot that sendHTTP has taken, if any.

@@ -350,9 +350,6 @@ func TestTransports_SameArgumentsAndResults(t *testing.T) {
 					keys.calls = nil
 					results[n] = c.send(ctx, t, "b", q)
 					calls[n] = keys.calls
-					if results[n].Problem.Status == http.StatusMethodNotAllowed { // see operation.send
-						calls[n] = calls[n][:1]
-					}
 				}
 				cancel()
 

@@ -362,25 +362,16 @@ export class Call {
     // A small request with a permit is a read or has a deadline, so it does no harm if it is sent late.
     const isHarmless = this.#permit !== undefined && this.#permit.size <= SLOT_BYTES
 
-    /** @param {{method?: string, headers: Record<string, string>}} form */
-    const send = async form => {
-      const exchange = this.#startExchange(allowance + this.#wait)
-      exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
-      const response = await exchange.send(path, { ...form, body, cache, priority })
-      this.#node.recordUpload(bytes, performance.now() - sentAt)
-      return response
+    if (method && RESENT_METHODS.includes(method) && QUEUED_ROUTE.test(path)) {
+      headers['Henge-Method'] = method
+      method = 'POST'
     }
 
-    if (method && RESENT_METHODS.includes(method) && QUEUED_ROUTE.test(path)) {
-      try {
-        return await send({ method: 'POST', headers: { ...headers, 'Henge-Method': method } })
-      } catch (error) {
-        // After 405, the node is older. We do not remember that, because a proxy may pick another node for each request.
-        if (this.#exchange?.status !== 405) throw error
-        this.#throwIfEnded('none')
-      }
-    }
-    return send({ method, headers })
+    const exchange = this.#startExchange(allowance + this.#wait)
+    exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
+    const response = await exchange.send(path, { method, headers, body, cache, priority })
+    this.#node.recordUpload(bytes, performance.now() - sentAt)
+    return response
   }
 
   /**

@@ -46,7 +46,6 @@ export function parseRecord(node, text) {
 export class Exchange {
   /** @type {Headers | undefined} Those of the response, once they have arrived. */
   headers
-  status = 0
   hasTimedOut = false
   mayOutliveTimeout = false // see #finishInBackground
   #client
@@ -90,7 +89,6 @@ export class Exchange {
       throw error
     })
     this.headers = response.headers
-    this.status = response.status
     this.#node.recordResponse(sentAt, Number(response.headers.get('Henge-Time')))
 
     // From now on, the nodes of other clusters reject this client's requests.

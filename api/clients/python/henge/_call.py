@@ -291,23 +291,14 @@ class Call:
         allowance = min(upload_time + latency, MAX_UPLOAD_SHARE * (self._end - sent_at))
         headers = {**headers, **self._write_headers(allowance)}
 
-        async def send(exchange: Exchange, method: str, headers: Mapping[str, str]) -> Exchange:
-            limit = WaitLimit(partial(self._wait_limit, monotonic() + allowance + self._wait), self._closed)
-            await exchange.send(method, path, headers, body, limit)
-            self._node.record_upload(size, monotonic() - sent_at)
-            return exchange
+        if method in RESENT_METHODS and QUEUED_ROUTE.match(path):
+            headers = {**headers, "Henge-Method": method}
+            method = "POST"
 
-        if method not in RESENT_METHODS or not QUEUED_ROUTE.match(path):
-            return await send(exchange, method, headers)
-
-        try:
-            return await send(exchange, "POST", {**headers, "Henge-Method": method})
-        except HengeError:
-            if exchange.status != 405:
-                raise
-
-        # The node is older. We do not remember that, because a proxy may pick another node for each request.
-        return await send(await self._start_exchange(), method, headers)
+        limit = WaitLimit(partial(self._wait_limit, monotonic() + allowance + self._wait), self._closed)
+        await exchange.send(method, path, headers, body, limit)
+        self._node.record_upload(size, monotonic() - sent_at)
+        return exchange
 
     def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""
