@@ -26,8 +26,8 @@
 //	│ n|name │ n|zone │ n|http │ n|rpc │ format level 1 B │
 //	└────────┴────────┴────────┴───────┴──────────────────┘
 //
-// Bit 0 of the flags means that the node is shutting down, bit 1 that it has the cluster secret, and bit 2 that it can
-// decrypt packets with per-sender keys. Metadata from the first release has no format level.
+// Bit 0 of the flags means that the node is shutting down, and bit 1 that it has the cluster secret. Bit 2 is reserved,
+// because earlier releases set it together with bit 1. Metadata from the first release has no format level.
 //
 // In a cluster with a secret, a Guard encrypts packets and wraps streams in TLS.
 package gossip

@@ -17,7 +17,6 @@ const (
 	metaVersion  = 1
 	flagLeaving  = 1 << 0
 	flagSecured  = 1 << 1 // the node has the cluster secret
-	flagSalted   = 1 << 2 // release 0.13.0 uses its per-sender key only for a node with this flag
 	clusterBytes = 16
 	maxStringLen = 255 // the length prefix is one byte
 )
@@ -32,7 +31,7 @@ func encodeMeta(p ring.Peer) ([]byte, error) {
 		flags |= flagLeaving
 	}
 	if p.Secured {
-		flags |= flagSecured | flagSalted
+		flags |= flagSecured
 	}
 
 	b := []byte{metaVersion, flags}

@@ -180,9 +180,15 @@ func TestDialableAddr_WildcardHost(t *testing.T) {
 	}
 }
 
-// A node with the secret also announces that it reads per-sender keys, which release 0.13.0 checks before it uses its own.
+// Bit 1 of the flags says that a node has the secret, whether or not the reserved bit 2 is set.
 func TestMeta_SecuredFlags(t *testing.T) {
-	if flags := must.Get(encodeMeta(ring.Peer{ID: 1, Secured: true}))(t)[1]; flags != 0b110 {
-		t.Errorf("the flags are %03b, want 110", flags)
+	b := must.Get(encodeMeta(ring.Peer{ID: 1, Secured: true}))(t)
+	if b[1] != 0b010 {
+		t.Errorf("the flags are %03b, want 010", b[1])
+	}
+
+	b[1] = 0b110
+	if p := must.Get(decodeMeta(b))(t); !p.Secured || p.Leaving {
+		t.Errorf("the flags 110 are decoded as %+v", p)
 	}
 }

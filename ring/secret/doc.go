@@ -12,12 +12,8 @@
 // Nodes connect with mutual TLS 1.3, and each certificate contains its node's ID. Nodes ignore the validity period of
 // each other's certificates, so that a node with a wrong clock can still rejoin. Clients check it as usual.
 //
-// A gossip packet is encrypted with AES-256-GCM, under either the shared key or a per-sender key that is derived from
-// the salt:
+// A gossip packet is encrypted with AES-256-GCM, under a per-sender key that is derived from the salt:
 //
-//	┌─────┬────────────┬────────────┬──────────┐
-//	│ v=1 │ nonce 12 B │ ciphertext │ tag 16 B │
-//	└─────┴────────────┴────────────┴──────────┘
 //	┌─────┬───────────┬────────────┬────────────┬──────────┐
 //	│ v=2 │ salt 16 B │ nonce 12 B │ ciphertext │ tag 16 B │
 //	└─────┴───────────┴────────────┴────────────┴──────────┘

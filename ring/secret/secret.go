@@ -41,8 +41,7 @@ type Secret struct {
 // keySet holds everything derived from one secret.
 type keySet struct {
 	authority certAuthority
-	packets   cipher.AEAD // the shared gossip key
-	senders   []byte      // HKDF input from which each sender's gossip key is derived
+	senders   []byte // HKDF input from which each sender's gossip key is derived
 	tokens    []byte
 }
 
@@ -94,11 +93,7 @@ func deriveKeys(raw []byte) (*keySet, error) {
 	if err != nil {
 		return nil, err
 	}
-	packets, err := newPacketAEAD(deriveKey(raw, "gossip packets"))
-	if err != nil {
-		return nil, err
-	}
-	return &keySet{authority: authority, packets: packets, senders: deriveKey(raw, "gossip packets of a sender"), tokens: deriveKey(raw, "administrator tokens")}, nil
+	return &keySet{authority: authority, senders: deriveKey(raw, "gossip packets of a sender"), tokens: deriveKey(raw, "administrator tokens")}, nil
 }
 
 // deriveKey derives a 32-byte key for one purpose with HKDF. The purpose strings must never change.

@@ -93,7 +93,7 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 		own := tc.from.Seal(packet)
 		for range 2 { // the first pass derives the sender's key, and the second uses the cache
 			if got, ok := tc.to.Open(own); ok != tc.ok || ok && !bytes.Equal(got, packet) {
-				t.Errorf("%s, with a per-sender key: %q, %v", name, got, ok)
+				t.Errorf("%s: %q, %v", name, got, ok)
 			}
 		}
 		for i := range own {
@@ -104,28 +104,15 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 			own[i]--
 		}
 
-		sealed := tc.from.keys[0].packets.Seal([]byte{packetSharedKey}, nil, packet, nil) // as release 0.13.0 can send it
-		got, ok := tc.to.Open(sealed)
-		if ok != tc.ok || ok && !bytes.Equal(got, packet) {
-			t.Errorf("%s: %q, %v", name, got, ok)
-		}
-		if bytes.Contains(own, packet) || len(own) != len(packet)+saltSize+Overhead {
+		if bytes.Contains(own, packet) || len(own) != len(packet)+packetOverhead {
 			t.Errorf("%s: the packet is sent as %q", name, own)
-		}
-		for i := range sealed {
-			if sealed[i]++; tc.ok {
-				if _, ok := tc.to.Open(sealed); ok {
-					t.Errorf("%s: packet accepted after byte %d was changed", name, i)
-				}
-			}
-			sealed[i]--
 		}
 	}
 
 	if a, b := mustParse(t, one).Seal(nil), mustParse(t, one).Seal(nil); bytes.Equal(a[:1+saltSize], b[:1+saltSize]) {
 		t.Error("two processes have the same salt")
 	}
-	for _, short := range []string{"", "\x01", "\x02", strings.Repeat("\x02", saltSize+Overhead-1), "\xf4\x05hengeplain", strings.Repeat("\x01", Overhead-1)} {
+	for _, short := range []string{"", "\x01", "\x02", strings.Repeat("\x02", packetOverhead-1), "\xf4\x05hengeplain", strings.Repeat("\x01", packetOverhead)} {
 		if _, ok := mustParse(t, one).Open([]byte(short)); ok {
 			t.Errorf("%q was accepted", short)
 		}
