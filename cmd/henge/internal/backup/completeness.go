@@ -78,7 +78,7 @@ func (b backlog) update(v clusterView, maxAge time.Duration) {
 			b.hasPassedHints[n.ID] = true
 		}
 
-		// A node of release 0.13.0 reports no age for the segments that it is synchronizing.
+		// An age of zero can also mean that it is unknown.
 		if dirty := n.Status.Dirty; dirty.Segments == 0 || 0 < dirty.Oldest && dirty.Oldest <= maxAge {
 			b.hasPassedDirty[n.ID] = true
 		}
@@ -91,9 +91,9 @@ func (v clusterView) hasPassedHints(hints request.HintStatus, maxAge time.Durati
 	}
 
 	// If the hints are only for members that are down, the live primaries have their writes, unless a fallback has yet to
-	// send them its copy. A node without a MajorityLag cannot report that, and takes only seconds for it.
+	// send them its copy.
 	hasLiveTarget := slices.ContainsFunc(hints.Targets, func(t request.HintTarget) bool { return v.isUp(request.MemberStatus{ID: t.Node}) })
-	return !hasLiveTarget && (!v.hasFallbacks() || hints.MajorityLag == nil)
+	return !hasLiveTarget && !v.hasFallbacks()
 }
 
 // liveNodesExcept returns the names of the members that are up, and not in the given set.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // maxIndentedBytes is the size up to which a manifest is indented for people to read, which adds half to its size.
@@ -89,7 +90,9 @@ func (d *Directory) Close() error {
 // read it. The WriteLock does not exclude a backup by release 0.3.0, one on a file system without locks, or one that
 // was paused until its lease expired.
 func (d *Directory) save(ctx context.Context) error {
-	d.Version = d.requiredVersion()
+	if d.Level >= formatlevel.GuardedBackups {
+		d.Version = guardedManifestVersion
+	}
 	d.Revision = rand.Text()
 	raw, err := json.Marshal(d.Manifest)
 	if err == nil && len(raw) <= maxIndentedBytes {

@@ -118,14 +118,11 @@ func TestRestore_IndexWarning(t *testing.T) {
 	})
 }
 
-// levellessCluster rejects the level of an index, as a node of release 0.13.0 does.
-type levellessCluster struct{ *testCluster }
+// indexRejectingCluster rejects every new index.
+type indexRejectingCluster struct{ *testCluster }
 
-func (c levellessCluster) CreateIndexAtLevel(ctx context.Context, bucket, name string, level int, fields ...string) (request.Index, error) {
-	if level != 0 {
-		return request.Index{}, request.ErrBadValue
-	}
-	return c.testCluster.CreateIndexAtLevel(ctx, bucket, name, defaultIndexLevel, fields...)
+func (indexRejectingCluster) CreateIndexAtLevel(context.Context, string, string, int, ...string) (request.Index, error) {
+	return request.Index{}, request.ErrBadValue
 }
 
 // A restored index selects the same keys as its original, whatever its rules. A rebuild alone is a change to back up.
@@ -151,12 +148,10 @@ func TestRestore_IndexKeepsRules(t *testing.T) {
 		must.Get(c.CreateIndexAtLevel(ctx, "orders", "ix", defaultIndexLevel, "status", "archived:time"))(t)
 		mustBackup(t, c, dir)
 		if manifest := must.Get(os.ReadFile(filepath.Join(dir, "backup.json")))(t); strings.Contains(string(manifest), "index_levels") {
-			t.Error("the manifest describes the index differently than release 0.13.0 does")
+			t.Error("the manifest records the default level, so this does not test a backup without levels")
 		}
 		restoreNotices(t, c, dir, "orders", "old")
 		wantClosed("old", "archived")
-		must.Do(t, Restore(ctx, levellessCluster{c}, localStore(dir), RestoreOptions{Buckets: []string{"orders"}, As: "mixed"}))
-		wantClosed("mixed", "archived")
 
 		must.Do(t, c.DropIndex(ctx, "orders", "ix"))
 		must.Do(t, c.EnsureIndex(ctx, "orders", "ix", "status", "archived:time"))
@@ -166,9 +161,9 @@ func TestRestore_IndexKeepsRules(t *testing.T) {
 		wantContains(t, restoreNotices(t, c, dir, "orders", "old"), "rules differ", "--level 11")
 
 		var notices string
-		o := RestoreOptions{Buckets: []string{"orders"}, As: "older", Notify: func(text string) { notices += text }}
-		must.Do(t, Restore(ctx, levellessCluster{c}, localStore(dir), o))
+		o := RestoreOptions{Buckets: []string{"orders"}, As: "rejected", Notify: func(text string) { notices += text }}
+		must.Do(t, Restore(ctx, indexRejectingCluster{c}, localStore(dir), o))
 		wantContains(t, notices, "cannot restore the index")
-		wantIndexes(t, c, "older", "map[]")
+		wantIndexes(t, c, "rejected", "map[]")
 	})
 }

@@ -13,17 +13,11 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// The formats of the manifest.
+// The formats of the manifest. They have the same encoding, and differ only in which releases refuse to read them. Format 2
+// marks a directory with a linearizable bucket, and format 3 one with documents that expire as a whole.
 const (
-	// manifestVersion is the format of release 0.3.0. Fields added since then are optional, so that older releases can
-	// still restore from our directories.
+	// manifestVersion is the format of release 0.3.0. Fields added since then are optional.
 	manifestVersion = 1
-	// linearizableManifestVersion marks a directory with a linearizable bucket. Older releases must reject it, because
-	// they would restore an ordinary bucket in its place.
-	linearizableManifestVersion = 2
-	// ttlScopeManifestVersion marks a directory with documents that expire as a whole. Older releases would restore them
-	// into a bucket whose fields expire separately.
-	ttlScopeManifestVersion = 3
 	// guardedManifestVersion marks a directory whose Manifest.Level has reached formatlevel.GuardedBackups. Older releases
 	// ignore that field, and would remove all that they do not know when they save the manifest.
 	guardedManifestVersion = 4
@@ -287,26 +281,6 @@ func (m *Manifest) recordDrops(live []wire.Bucket, now time.Time) {
 			h.Gone, last.Dropped = now, now
 		}
 	}
-}
-
-// requiredVersion returns the oldest format that can describe m.
-func (m *Manifest) requiredVersion() int {
-	if m.Level >= formatlevel.GuardedBackups {
-		return guardedManifestVersion
-	}
-
-	version := manifestVersion
-	for _, h := range m.Buckets {
-		for _, f := range h.Files {
-			if f.Settings.TTLScope != "" {
-				return ttlScopeManifestVersion
-			}
-			if f.Settings.Linearizable {
-				version = linearizableManifestVersion
-			}
-		}
-	}
-	return version
 }
 
 func decodeManifest(raw []byte) (Manifest, error) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -91,36 +90,21 @@ func TestBackup_DirectoryOfLaterLevel(t *testing.T) {
 	})
 }
 
-// The manifest keeps a version that release 0.13.0 reads for as long as the cluster can be rolled back to it. From then
-// on it has one that the release rejects, even if no bucket has changed.
-func TestManifest_VersionFollowsLevel(t *testing.T) {
+// A backup marks the manifest so that the programs which ignore its level reject it, even if no bucket has changed.
+func TestManifest_BackupRaisesVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
-		for _, step := range []struct{ level, version int }{
-			{formatlevel.GuardedBackups - 1, manifestVersion},
-			{formatlevel.GuardedBackups, guardedManifestVersion},
-			{formatlevel.GuardedBackups - 1, guardedManifestVersion},
-		} {
-			mustBackup(t, clusterAtLevel{c, step.level}, dir)
+		for version := manifestVersion; version < guardedManifestVersion; version++ {
+			mustBackup(t, c, dir)
+			editManifest(t, dir, `"version": \d+`, fmt.Sprint(`"version": `, version))
+
+			mustBackup(t, clusterAtLevel{c, ring.MinLevel}, dir)
 			m := must.Get(decodeManifest(must.Get(os.ReadFile(filepath.Join(dir, ManifestName)))(t)))(t)
-			if m.Version != step.version {
-				t.Errorf("at level %d: the manifest has version %d, want %d", step.level, m.Version, step.version)
+			if m.Version != guardedManifestVersion {
+				t.Errorf("from version %d: the manifest has version %d, want %d", version, m.Version, guardedManifestVersion)
 			}
 		}
 	})
-}
-
-// Below that level, the version still keeps a bucket from the releases that would restore it with other semantics.
-func TestManifest_VersionFollowsSettings(t *testing.T) {
-	for want, settings := range map[int]wire.Bucket{
-		linearizableManifestVersion: {Linearizable: true},
-		ttlScopeManifestVersion:     {TTLScope: ring.TTLScopeDocument},
-	} {
-		m := Manifest{Level: formatlevel.GuardedBackups - 1, Buckets: map[string]*History{"b": {Files: []File{{Settings: settings}}}}}
-		if got := m.requiredVersion(); got != want {
-			t.Errorf("%+v: got version %d, want %d", settings, got, want)
-		}
-	}
 }
 
 // Releases up to 0.13.0 back up a cluster of a later level without its settings. A restore warns of that, until a current

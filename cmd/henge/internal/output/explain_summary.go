@@ -10,7 +10,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// summaryLines returns the sentences of a key's summary, which a node of release 0.13.0 does not send.
+// summaryLines returns the sentences of a key's summary, which may be nil.
 func summaryLines(s *request.KeySummary) []string {
 	if s == nil {
 		return nil
