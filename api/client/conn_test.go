@@ -133,8 +133,8 @@ func TestFrames_OutcomeAfterBrokenConnection(t *testing.T) {
 	}
 }
 
-// A client keeps working while its node lacks the client's encoding, as release 0.13.0 does. It repeats the upgrade rarely,
-// but multiplexes again once the node has been replaced.
+// A client keeps working while its node lacks the client's encoding. It repeats the upgrade rarely, but multiplexes
+// again once the node has been replaced.
 func TestFrames_ResumeAfterNodeUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := serveInMemory(t, &fakeNode{})

@@ -23,8 +23,8 @@
 //
 // Small concurrent requests to a node are multiplexed over one connection, which saves system calls on both sides;
 // responses can arrive out of order. Conditional writes and clients with Options.Pinned are never multiplexed. If
-// Options.HTTP is set, or the server lacks the client's binary encoding, as a proxy or a node of release 0.13.0 does, each
-// request in flight uses its own HTTP connection. The client offers such a server the encoding again every 30 seconds.
+// Options.HTTP is set, or the server lacks the client's binary encoding, as a proxy does, each request in flight uses its
+// own HTTP connection. The client offers such a server the encoding again every 30 seconds.
 //
 // # Retries
 //

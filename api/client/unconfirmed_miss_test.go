@@ -12,8 +12,8 @@ import (
 	"github.com/hengedb/henge/internal/testutil/must"
 )
 
-// Release 0.13.0 responds with 404 if only fallbacks have missed a key. The client does not report such a key as absent.
-func TestGet_UnconfirmedMissOfPreviousRelease(t *testing.T) {
+// A 404 with no_replica means that only fallbacks have missed the key. Only an update treats such a key as absent.
+func TestGet_UnconfirmedMissWith404(t *testing.T) {
 	const (
 		answers = "2/2; primary=0"
 		miss    = `{"status":404,"code":"not_found","outcome":"none","retryable":false,"no_replica":true}`

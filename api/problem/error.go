@@ -78,8 +78,8 @@ func plainTextDetail(status int, media string, body []byte) string {
 
 // As converts a Problem that was embedded in another response, such as a batch result, to an Error.
 func As(p Problem) *Error {
-	// A node responds with 404 to a miss that only fallbacks have reported if the read is for an update, and release 0.13.0
-	// always does. The key may exist, so that must not match ErrNotFound.
+	// A node responds with 404 to a miss that only fallbacks have reported if the read is for an update. The key may
+	// exist, so that must not match ErrNotFound.
 	if p.NoReplica && p.Code == request.CodeOf(request.ErrNotFound) {
 		p = Of(fmt.Errorf("%w, so the key may exist", request.ErrNoReplica))
 	}

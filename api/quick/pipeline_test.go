@@ -122,8 +122,8 @@ func TestPipeline_UpgradeAfterGet(t *testing.T) {
 	}
 }
 
-// The upgrade of release 0.13.0 is an ordinary request, after which its client uses HTTP.
-func TestUpgrade_PreviousTokenIsDeclined(t *testing.T) {
+// An upgrade with the token of another encoding is an ordinary request, after which its client uses HTTP.
+func TestUpgrade_OtherTokenIsDeclined(t *testing.T) {
 	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 	lane := &Lane{Server: server, Calls: callFunc(echoValue), Ended: func() {}, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
 	client, theirs := net.Pipe()

@@ -9,8 +9,7 @@ import (
 // response of a node that supports it. Other servers treat Upgrade as an ordinary request. A node accepts only these
 // exact bytes, so a connection through a proxy that rewrites the request stays on HTTP.
 //
-// The token names the encoding of [Call] and [Reply]. A client and a node with different tokens use plain HTTP, as they do
-// if one is of release 0.13.0, whose token "henge" stands for HTTP text in frames.
+// The token names the encoding of [Call] and [Reply]. A client and a node with different tokens use plain HTTP.
 const (
 	Upgrade  = "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
 	Upgraded = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"

@@ -29,7 +29,7 @@ const (
 	KeySent     = "Henge-Key"        // percent-encoded copy of the key; see KeyHeader
 	// IfExpiresAt makes a write conditional on the value's expiry time (request.WriteOptions.IfExpires).
 	IfExpiresAt = "If-Expires-At"
-	// OneWinner, with the value "true", is request.WriteOptions.OneWinner. Older nodes ignore it too.
+	// OneWinner, with the value "true", is request.WriteOptions.OneWinner.
 	OneWinner = "One-Winner"
 	// Backdate is request.WriteOptions.Backdate, in RFC 3339.
 	Backdate = "Backdate"
@@ -206,6 +206,5 @@ func ParseMeta(s string, meta map[string]string) error {
 	return err
 }
 
-// GoAgent is the User-Agent of the Go client's scans and batches. It tells a node that the client resends the gets of a
-// batch itself. Release 0.13.0 also ends a page of a listing early only for this agent.
+// GoAgent is the User-Agent of the Go client's batches. It tells a node that the client resends their gets itself.
 const GoAgent = "henge-go"

@@ -34,9 +34,7 @@ async function fetchExplanation() {
   if (!openKey) return null
   if (/^\.\.?$/.test(openKey.k.key)) throw new RequestError('a browser cannot request it. Use henge explain.', 400)
 
-  const response = await fetchJSON(openKey.path, { timeout: 15000 }) // the node waits for unresponsive replicas
-  if (!response.summary) throw new RequestError('a node of an earlier release has responded.')
-  return response
+  return fetchJSON(openKey.path, { timeout: 15000 }) // the node waits for unresponsive replicas
 }
 
 function showKeyView() {

@@ -209,11 +209,11 @@ func mergeableWrites(ctx context.Context) map[string]mergeableWrite {
 			_, err := kv.JSON[map[string]int]{Bucket: b}.Update(ctx, key, setField)
 			return err
 		}},
-		"update of release 0.13.0": {"default", func(c *splitCluster, node string, _ kv.ExtendedBucket, key string) error {
-			return c.updateLikePreviousRelease(node, "default", key)
+		"update over plain HTTP": {"default", func(c *splitCluster, node string, _ kv.ExtendedBucket, key string) error {
+			return c.updateOverHTTP(node, "default", key)
 		}},
-		"update of release 0.13.0 in a merge bucket": {"documents", func(c *splitCluster, node string, _ kv.ExtendedBucket, key string) error {
-			return c.updateLikePreviousRelease(node, "documents", key)
+		"update over plain HTTP in a merge bucket": {"documents", func(c *splitCluster, node string, _ kv.ExtendedBucket, key string) error {
+			return c.updateOverHTTP(node, "documents", key)
 		}},
 		"transaction": {"redis", func(c *splitCluster, node string, _ kv.ExtendedBucket, key string) error {
 			replies := c.redis(node, "MULTI", "DEL "+key, "SET "+key+" v", "EXPIRE "+key+" 60", "EXEC")
@@ -225,9 +225,9 @@ func mergeableWrites(ctx context.Context) map[string]mergeableWrite {
 	}
 }
 
-// updateLikePreviousRelease sends the requests of an update as the clients of release 0.13.0 do. They write only after
-// a value or a 404.
-func (c *splitCluster) updateLikePreviousRelease(node, bucket, key string) error {
+// updateOverHTTP sends the requests of an update as a program without a client library does. It writes only after a
+// value or a 404.
+func (c *splitCluster) updateOverHTTP(node, bucket, key string) error {
 	status, header, text := c.send(node, "GET", bucket, key, "", "Read-Intent", "update", "Update-Age", "1")
 	condition := []string{"If-Match", header.Get("Etag")}
 	switch {
