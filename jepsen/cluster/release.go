@@ -19,11 +19,8 @@ import (
 // A Release is the commit of a released version. Package released lists them all.
 type Release string
 
-// The releases that tests run beside this version.
-const (
-	PreviousRelease Release = "10dbd868" // 0.14.0, from which a rolling upgrade works
-	OutdatedRelease Release = "64d4dd44" // 0.13.0, from which it is refused
-)
+// PreviousRelease is 0.14.0, from which a rolling upgrade works. It is the only release that tests run beside this version.
+const PreviousRelease Release = "10dbd868"
 
 // Built is like the function Built, but returns the release's binary. It fails the test if the clone lacks the commit.
 func (r Release) Built(t testing.TB) string {

@@ -13,11 +13,11 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// The Go clients of both releases work with the nodes of both, although neither can multiplex with the other's, and only
-// this version sends the results of a batch in binary. One client of this version lives through the whole upgrade.
+// The Go clients of both releases work with the nodes of both. One client of this version lives through the whole
+// upgrade.
 func TestUpgrade_GoClientsOfBothReleases(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{})
+	c := startPrevious(t, cluster.Options{})
 	current := must.Get(client.New(client.Options{URLs: []string{c.Nodes()[0].URL}, Timeout: waitTimeout}))(t)
 	t.Cleanup(func() { must.Do(t, current.Close()) })
 	bucket := current.Bucket(ring.DefaultBucket)

@@ -31,16 +31,17 @@ func (c *upgradeCluster) drainFeed(n *cluster.Node, o *request.ChangeOptions) ma
 // So do the cursors that this release issues for a new feed, and directly after the reset of an expiry feed.
 func TestUpgrade_CursorsContinue(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	c.run(c.previous, "bucket", "create", "sessions", "--policy", "lww", "--changes", "--expiries")
 	must.Get(c.client(n1).Bucket("sessions").Put(t.Context(), "renewed", nil, request.WriteOptions{TTL: time.Hour, W: request.All}))(t)
 
-	plain, renewals, expiries := &request.ChangeOptions{}, &request.ChangeOptions{Renewals: true}, &request.ChangeOptions{Expiries: true}
+	plain, renewals, expiries := &request.ChangeOptions{NoRenewals: true}, &request.ChangeOptions{}, &request.ChangeOptions{Expiries: true}
 	feeds := []*request.ChangeOptions{plain, renewals, expiries}
 	for _, o := range feeds {
 		c.drainFeed(n1, o)
 	}
+	plain.NoRenewals = false // from now on, only its cursor has the mode
 
 	// check lets a key expire, renews another, and resumes every feed through n.
 	round := 0
@@ -53,7 +54,8 @@ func TestUpgrade_CursorsContinue(t *testing.T) {
 		time.Sleep(4 * time.Second)
 
 		for _, o := range feeds {
-			if got := c.drainFeed(n, o); got["reset"] || !got[key] || got["renewed"] != (o == renewals) {
+			hasRenewals := o != plain && !o.Expiries
+			if got := c.drainFeed(n, o); got["reset"] || !got[key] || got["renewed"] != hasRenewals {
 				t.Errorf("round %d through %s: the feed %+v has %v", round, n.Name, *o, got)
 			}
 		}

@@ -3,9 +3,11 @@
 package cluster_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,8 +19,8 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// outdatedLevel is the format level of cluster.OutdatedRelease.
-const outdatedLevel = ring.MinLevel - 1
+// unknownFormat is what a release logs when it refuses a directory of a higher format level.
+const unknownFormat = "unknown store format"
 
 // upgradeKeys is the number of keys that writeKeys writes.
 const upgradeKeys = 50
@@ -26,16 +28,16 @@ const upgradeKeys = 50
 // upgradeCluster is a cluster and the binaries that its nodes can run.
 type upgradeCluster struct {
 	*cluster.Cluster
-	t                           *testing.T
-	outdated, previous, current string
+	t                 *testing.T
+	previous, current string
 }
 
-// startRelease starts a cluster of a release, and stores the keys of the prefix "before" on all replicas.
-func startRelease(t *testing.T, r cluster.Release, o cluster.Options) *upgradeCluster {
+// startPrevious starts a cluster of the previous release, and stores the keys of the prefix "before" on all replicas.
+func startPrevious(t *testing.T, o cluster.Options) *upgradeCluster {
 	t.Helper()
-	c := &upgradeCluster{t: t, current: hengeBinary(t), previous: cluster.PreviousRelease.Built(t), outdated: cluster.OutdatedRelease.Built(t)}
+	c := &upgradeCluster{t: t, current: hengeBinary(t), previous: cluster.PreviousRelease.Built(t)}
 
-	o.Binary = r.Built(t)
+	o.Binary = c.previous
 	c.Cluster = cluster.Run(t, o)
 
 	// The default timeout of one second would make the tests depend on this machine's speed.
@@ -133,6 +135,16 @@ func (c *upgradeCluster) client(n *cluster.Node) *client.Client {
 	return pinned
 }
 
+// nodesByID returns the nodes in the order in which they become the layout leader.
+func (c *upgradeCluster) nodesByID() []*cluster.Node {
+	c.t.Helper()
+	ids := make(map[*cluster.Node]ring.NodeID)
+	for _, n := range c.Nodes() {
+		ids[n] = must.Get(n.Status(c.t.Context()))(c.t).Node
+	}
+	return slices.SortedFunc(slices.Values(c.Nodes()), func(a, b *cluster.Node) int { return cmp.Compare(ids[a], ids[b]) })
+}
+
 // writeKeys writes upgradeKeys keys through n. Each has its name as its value.
 func (c *upgradeCluster) writeKeys(n *cluster.Node, prefix string, w request.Count) {
 	c.t.Helper()
@@ -192,7 +204,9 @@ func (c *upgradeCluster) awaitLevel(level int, nodes ...*cluster.Node) {
 func (c *upgradeCluster) checkStoredLevel(n *cluster.Node, level int) {
 	c.t.Helper()
 	got := string(must.Get(os.ReadFile(filepath.Join(n.Data, "FORMAT")))(c.t))
-	if want := fmt.Sprintf("henge store format %d\n", level); got != want {
+	if want := formatText(level); got != want {
 		c.t.Errorf("the FORMAT file of %s has %q, want %q", n.Name, got, want)
 	}
 }
+
+func formatText(level int) string { return fmt.Sprintf("henge store format %d\n", level) }

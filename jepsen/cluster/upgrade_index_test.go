@@ -3,10 +3,12 @@
 package cluster_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
@@ -14,10 +16,10 @@ import (
 )
 
 // An index of the previous release keeps its results and its cursors in a mixed cluster, after a rollback, after the level
-// has risen, and through a restore. So does one that is created before the level rises. Only a later one has the new rules.
+// has risen, and through a restore, even if it is outdated. So does one that is created before the level rises.
 func TestUpgrade_IndexesKeepRules(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{})
+	c := startPrevious(t, cluster.Options{})
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	runThrough := func(binary string, n *cluster.Node, command string) string {
 		t.Helper()
@@ -42,18 +44,31 @@ func TestUpgrade_IndexesKeepRules(t *testing.T) {
 	runThrough(c.previous, n1, `put nine {"status":"open","total":9} -b orders --w all`)
 	runThrough(c.previous, n1, `put ten {"status":"open","total":10} -b orders --w all`)
 	runThrough(c.previous, n1, `put none {"status":"open"} -b orders --w all`)
-	runThrough(c.previous, n1, "index create old status total -b orders")
+	runThrough(c.previous, n1, fmt.Sprint("index create outdated status total -b orders --level ", formatlevel.TimeLayouts))
+	runThrough(c.previous, n1, "index create complete status total -b orders")
 	runThrough(c.previous, n1, "backup "+backup+" --bucket orders")
-	_, cursor := listOpen(n1, "orders", "old", "")
 
-	expectOldRules := func(stage, bucket, index string) {
+	// An outdated index omits the order without a total, and sorts the others as text.
+	const completeKeys = "none nine ten "
+	wantKeys := map[string]string{"outdated": "ten nine ", "complete": completeKeys, "mixed": completeKeys, "final": completeKeys}
+	cursors := map[string]string{}
+	for _, index := range []string{"outdated", "complete"} {
+		_, cursors[index] = listOpen(n1, "orders", index, "")
+	}
+
+	expectRules := func(stage, bucket string, indexes ...string) {
 		t.Helper()
 		for _, n := range c.Nodes() {
-			if keys, _ := listOpen(n, bucket, index, ""); keys != "ten nine " {
-				t.Errorf("%s: through %s, index %s of %s lists %q", stage, n.Name, index, bucket, keys)
+			for _, index := range indexes {
+				if keys, _ := listOpen(n, bucket, index, ""); keys != wantKeys[index] {
+					t.Errorf("%s: through %s, index %s of %s lists %q", stage, n.Name, index, bucket, keys)
+				}
 			}
-			if keys, _ := listOpen(n, "orders", "old", cursor); keys != "nine " {
-				t.Errorf("%s: through %s, the cursor continues with %q", stage, n.Name, keys)
+			for index, cursor := range cursors {
+				_, want, _ := strings.Cut(wantKeys[index], " ")
+				if keys, _ := listOpen(n, "orders", index, cursor); keys != want {
+					t.Errorf("%s: through %s, the cursor of index %s continues with %q", stage, n.Name, index, keys)
+				}
 			}
 		}
 	}
@@ -62,29 +77,24 @@ func TestUpgrade_IndexesKeepRules(t *testing.T) {
 	runThrough(c.current, n1, "index create mixed status total -b orders")
 	runThrough(c.current, n1, "restore "+backup+" --bucket orders --as through-new")
 	runThrough(c.current, n3, "restore "+backup+" --bucket orders --as through-old")
-	expectOldRules("mixed", "orders", "old")
-	expectOldRules("mixed", "orders", "mixed")
-	expectOldRules("mixed", "through-old", "old")
+	expectRules("mixed", "orders", "outdated", "complete", "mixed")
+	expectRules("mixed", "through-old", "outdated", "complete")
 
 	c.roll(c.previous, n1, n2)
-	expectOldRules("rolled back", "orders", "mixed")
-	expectOldRules("rolled back", "through-new", "old")
+	expectRules("rolled back", "orders", "mixed")
+	expectRules("rolled back", "through-new", "outdated", "complete")
 
 	c.roll(c.current, n1, n2, n3)
-	if out := runThrough(c.current, n1, "index list"); strings.Contains(out, "rebuild") {
-		t.Errorf("a rebuild is advised before it would help:\n%s", out)
-	}
+	c.awaitRollbackPeriod()
 	c.run(c.current, "upgrade", "finalize")
 	c.awaitLevel(ring.Level, c.Nodes()...)
-	runThrough(c.current, n1, "restore "+backup+" --bucket orders --as final")
-	expectOldRules("final", "orders", "old")
-	expectOldRules("final", "final", "old")
-	if out := runThrough(c.current, n1, "index list"); !strings.Contains(out, "rebuild") {
-		t.Errorf("no rebuild is advised:\n%s", out)
-	}
+	runThrough(c.current, n1, "restore "+backup+" --bucket orders --as restored")
+	runThrough(c.current, n1, "index create final status total -b orders")
+	expectRules("final", "orders", "outdated", "complete", "mixed", "final")
+	expectRules("final", "restored", "outdated", "complete")
 
-	runThrough(c.current, n1, "index create new status total -b orders")
-	if keys, _ := listOpen(n2, "orders", "new", ""); keys != "none nine ten " {
-		t.Errorf("the new index lists %q", keys)
+	// The rise outdates no further index.
+	if out := runThrough(c.current, n1, "index list -b orders"); strings.Count(out, "keeps the rules of") != 1 || !strings.Contains(out, "outdated in orders") {
+		t.Errorf("want the advice to rebuild only the outdated index:\n%s", out)
 	}
 }

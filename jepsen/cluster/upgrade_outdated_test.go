@@ -3,10 +3,10 @@
 package cluster_test
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,36 +15,44 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
-// This file tests upgrades of clusters below ring.MinLevel.
+// This file tests the upgrades of clusters below ring.MinLevel that need the previous release, the henge command or fewer
+// than three members. Package released tests the others, on the directories that the outdated releases have written.
 
-// unknownFormat is what a release logs when it refuses a directory of a higher format level.
-const unknownFormat = "unknown store format"
+// outdatedLevel is the format level of the last release from which a rolling upgrade is refused.
+const outdatedLevel = ring.MinLevel - 1
 
-// After a full stop, a node rejects requests and leaves its directory at the old level until a majority is up. The
-// cluster then serves all keys, and the old binary no longer starts.
-func TestOutdated_FullStop(t *testing.T) {
-	t.Parallel()
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Secret: true})
-	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
+// newOutdated returns a stopped cluster that has the keys of the prefix "before", and looks as if a release of outdatedLevel
+// had run it with the given hold_level.
+func newOutdated(t *testing.T, members, holdLevel int) *upgradeCluster {
+	t.Helper()
+	c := startPrevious(t, cluster.Options{Nodes: members, Secret: true})
 	must.Do(t, c.Kill())
 
-	c.launch(c.current, n1)
-	c.checkWaitsForMajority(n1)
+	// A node may have been killed before it had stored the last edit.
+	var state *ring.State
+	for _, n := range c.Nodes() {
+		if stored := readStore(t, n).state; state == nil || stored.Version > state.Version {
+			state = stored.Clone()
+		}
+	}
 
-	c.start(c.current, n2)
-	waitForReady(t, n1)
-	c.awaitLevel(ring.MinLevel, n1, n2)
-	c.checkKeys(n1, request.Quorum, "before")
+	state.Version++
+	state.Format = outdatedLevel
+	state.Settings.HoldLevel = holdLevel
+	for id := range state.Levels {
+		state.Levels[id] = outdatedLevel
+	}
+	raw := must.Get(state.Seal())(t).Raw()
 
-	c.start(c.current, n3)
-	c.awaitLevel(ring.MinLevel, n3)
-	c.writeKeys(n3, "after", request.All)
-	c.checkKeys(n3, request.All, "before", "after")
-
-	c.stop(n3)
-	c.expectExit(c.outdated, n3, unknownFormat)
+	for _, n := range c.Nodes() {
+		store := must.Get(storage.Open(n.Data, storage.Options{}))(t)
+		must.Do(t, errors.Join(store.Meta.SaveDocument(t.Context(), raw), store.Close()))
+		must.Do(t, os.WriteFile(filepath.Join(n.Data, "FORMAT"), []byte(formatText(outdatedLevel)), 0o600))
+	}
+	return c
 }
 
 // checkWaitsForMajority checks that n rejects even a write that needs no other node, and that it names the remedy.
@@ -63,59 +71,14 @@ func (c *upgradeCluster) checkWaitsForMajority(n *cluster.Node) {
 	c.checkStoredLevel(n, outdatedLevel)
 }
 
-// A member that is down does not delay the upgrade. Its old binary cannot take part afterwards. With the new one, it
-// fetches the cluster state and receives the hints of both releases.
-func TestOutdated_MemberDown(t *testing.T) {
-	t.Parallel()
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Nodes: 4, Secret: true}) // the fourth node stores the hints
-	others, down := c.Nodes()[:3], c.Nodes()[3]
-	killNode(t, down)
-	c.writeKeys(others[0], "missed", request.All)
-	c.stop(others...)
-
-	c.start(c.current, others...)
-	c.awaitLevel(ring.MinLevel, others...)
-	c.writeKeys(others[0], "after", request.All)
-	hints := c.countHints(others)
-	if hints == 0 {
-		t.Fatal("no node has a hint")
-	}
-
-	// The old binary runs, but the others neither connect to it nor stop.
-	c.launch(c.outdated, down)
-	c.awaitStatus("is refused", func(s request.Status) bool {
-		return slices.ContainsFunc(s.Members, func(m request.MemberStatus) bool { return strings.Contains(m.Reason, "upgrade it") })
-	}, down, others[0])
-	c.checkKeys(others[0], request.Quorum, "before", "missed", "after")
-	killNode(t, down)
-	c.checkStoredLevel(down, outdatedLevel)
-	if got := c.countHints(others); got < hints {
-		t.Errorf("%d of %d hints are left, although the old binary was refused", got, hints)
-	}
-
-	c.start(c.current, down)
-	c.awaitLevel(ring.MinLevel, down)
-	c.awaitStatus("has delivered its hints", func(s request.Status) bool { return s.Hints.Count == 0 }, others...)
-	auditStores(t, "the upgrade", c.Nodes()...)
-}
-
-func (c *upgradeCluster) countHints(nodes []*cluster.Node) (sum int64) {
-	c.t.Helper()
-	for _, n := range nodes {
-		sum += must.Get(n.Status(c.t.Context()))(c.t).Hints.Count
-	}
-	return sum
-}
-
 // Without a majority, the upgraded node is not ready until an operator forces the layout, which raises the level.
 func TestOutdated_MajorityLost(t *testing.T) {
 	t.Parallel()
 	for members, lost := range map[int]string{2: "n2", 3: "n2,n3"} {
 		t.Run(fmt.Sprint("one of ", members), func(t *testing.T) {
 			t.Parallel()
-			c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Nodes: members, Secret: true})
+			c := newOutdated(t, members, 0)
 			survivor := c.Nodes()[0]
-			must.Do(t, c.Kill())
 
 			c.launch(c.current, survivor)
 			c.checkWaitsForMajority(survivor)
@@ -129,36 +92,12 @@ func TestOutdated_MajorityLost(t *testing.T) {
 	}
 }
 
-// refusalTexts are the parts of the error with which a node refuses a rolling upgrade that skips a release.
-var refusalTexts = []string{"do a rolling upgrade to " + ring.PreviousRelease + " first", "stop all nodes"}
-
-// A node exits if the others run an outdated release, also after its old process was killed and is still in gossip. The
-// old binary then starts again on its directory, with all keys.
-func TestOutdated_RollingUpgradeIsRefused(t *testing.T) {
-	t.Parallel()
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Secret: true})
-	n1, n2 := c.Nodes()[0], c.Nodes()[1]
-
-	c.stop(n1)
-	c.expectExit(c.current, n1, append(refusalTexts, "n2", "n3")...)
-	c.checkStoredLevel(n1, outdatedLevel)
-	c.start(c.outdated, n1)
-
-	killNode(t, n2)
-	c.expectExit(c.current, n2, append(refusalTexts, "n1", "n3")...)
-	c.start(c.outdated, n2)
-
-	c.awaitLevel(outdatedLevel, c.Nodes()...)
-	c.checkOwnKeys(n2, "before")
-}
-
 // The first node of this version raises a cluster of the previous release that is held at an outdated level, although the
-// layout leader honours the hold. The node can return to the previous release, but not to an outdated one.
+// layout leader honours the hold. The node can return to the previous release.
 func TestOutdated_HeldByPreviousRelease(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Secret: true})
-	c.run(c.outdated, "settings", "set", fmt.Sprint("hold_level=", outdatedLevel))
-	c.roll(c.previous, c.Nodes()...)
+	c := newOutdated(t, 3, outdatedLevel)
+	c.start(c.previous, c.Nodes()...)
 	c.awaitLevel(outdatedLevel, c.Nodes()...)
 
 	n := c.nodesByID()[2]
@@ -169,75 +108,20 @@ func TestOutdated_HeldByPreviousRelease(t *testing.T) {
 	}
 	c.writeKeys(n, "after", request.All)
 
-	c.stop(n)
-	c.expectExit(c.outdated, n, unknownFormat)
-	c.start(c.previous, n)
+	c.roll(c.previous, n)
 	c.checkOwnKeys(n, "before", "after")
-}
-
-// nodesByID returns the nodes in the order in which they become the layout leader.
-func (c *upgradeCluster) nodesByID() []*cluster.Node {
-	c.t.Helper()
-	ids := make(map[*cluster.Node]ring.NodeID)
-	for _, n := range c.Nodes() {
-		ids[n] = must.Get(n.Status(c.t.Context()))(c.t).Node
-	}
-	return slices.SortedFunc(slices.Values(c.Nodes()), func(a, b *cluster.Node) int { return cmp.Compare(ids[a], ids[b]) })
 }
 
 // A single node is its own majority, so its first start raises it to the level of the previous release.
 func TestOutdated_SingleNode(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{Nodes: 1, Secret: true})
+	c := newOutdated(t, 1, 0)
 	n := c.Nodes()[0]
 
-	c.roll(c.current, n)
+	c.start(c.current, n)
 	c.awaitLevel(ring.MinLevel, n)
 	c.writeKeys(n, "after", request.All)
 
-	c.stop(n)
-	c.expectExit(c.outdated, n, unknownFormat)
-	c.start(c.previous, n)
+	c.roll(c.previous, n)
 	c.checkKeys(n, request.All, "before", "after")
-}
-
-// Nodes without persistent disks are replaced by empty ones. An outdated cluster must not add one of this version, which
-// could never receive its data, and keeps all keys if it is rolled out with the previous release first.
-func TestOutdated_NodesWithoutDisks(t *testing.T) {
-	t.Parallel()
-
-	// One member suffices, because it runs beside its successor. Each further one would add four layout changes.
-	const members, room = 1, 3
-	network := must.Get(cluster.Loopback(t.Context(), members+room))(t)
-	joinPredecessor := func(node int) []string {
-		if node <= members+1 {
-			return nil
-		}
-		return []string{"--join", network.Address(node-1, cluster.Gossip)}
-	}
-	c := startRelease(t, cluster.OutdatedRelease, cluster.Options{
-		Nodes: members, Room: room, Secret: true, Network: network, Each: joinPredecessor,
-		Args: []string{"--auto-manage", "--leave-on-shutdown", "--replicas", fmt.Sprint(members)},
-	})
-
-	c.expectExit(c.current, must.Get(c.Another())(t), refusalTexts...)
-
-	nodes := c.rollOut(c.previous, c.Nodes())
-	c.awaitLevel(ring.MinLevel, nodes...)
-	nodes = c.rollOut(c.current, nodes)
-	c.checkKeys(nodes[0], request.All, "before")
-}
-
-// rollOut replaces the nodes as a Deployment does: each one stops when its empty successor is ready.
-func (c *upgradeCluster) rollOut(binary string, nodes []*cluster.Node) (successors []*cluster.Node) {
-	c.t.Helper()
-	for _, n := range nodes {
-		successor := must.Get(c.Another())(c.t)
-		c.start(binary, successor)
-		c.stop(n)
-		successors = append(successors, successor)
-	}
-
-	c.awaitStatus("only the successors are members", func(s request.Status) bool { return len(s.Members) == len(nodes) && !s.Changing }, successors...)
-	return successors
 }

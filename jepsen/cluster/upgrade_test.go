@@ -23,13 +23,13 @@ import (
 // at once, removes the hold, and can be repeated. The previous release then no longer starts.
 func TestUpgrade_Finalize(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	c.run(c.previous, "settings", "set", fmt.Sprint("hold_level=", ring.MinLevel))
 
 	c.roll(c.current, n1, n2)
 	c.expectLevelError(n1, "n3")
-	c.expectLevelError(n3, "henge status")
+	c.expectLevelError(n3, "n3")
 	c.stop(n3)
 	c.expectLevelError(n2, "n3")
 
@@ -66,7 +66,7 @@ func (c *upgradeCluster) expectLevelError(n *cluster.Node, text string) {
 // or not it is the layout leader. A crash or a restart with this version keeps it.
 func TestUpgrade_RollbackRestartsPeriod(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	nodes := c.nodesByID()
 	c.roll(c.current, nodes...)
 	risesAt := c.awaitRollbackPeriod()
@@ -105,32 +105,51 @@ func (c *upgradeCluster) awaitRollbackPeriod() (risesAt time.Time) {
 	return risesAt
 }
 
+// Nodes without persistent disks are replaced by empty ones, and the cluster keeps all keys.
+func TestUpgrade_NodesWithoutDisks(t *testing.T) {
+	t.Parallel()
+
+	// One member suffices, because it runs beside its successor. Each further one would add two layout changes.
+	c := startPrevious(t, cluster.Options{
+		Nodes: 1, Room: 1, Secret: true, Args: []string{"--auto-manage", "--leave-on-shutdown", "--replicas", "1"},
+	})
+
+	// As in a Deployment, the old node stops when its successor is ready.
+	successor := must.Get(c.Another())(t)
+	c.start(c.current, successor)
+	c.stop(c.Nodes()[0])
+
+	c.awaitStatus("only the successor is a member", func(s request.Status) bool { return len(s.Members) == 1 && !s.Changing }, successor)
+	c.awaitLevel(ring.MinLevel, successor)
+	c.checkKeys(successor, request.All, "before")
+}
+
 // The commands of both releases, and so their Go clients, work through the nodes of both until the level has risen. Those
-// of the previous release also work afterwards.
+// of the previous release also work afterwards, except for backups.
 func TestUpgrade_CommandsOfBothReleases(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 
 	c.roll(c.current, n1)
-	c.runCommands("old-through-new", c.previous, n1)
-	c.runCommands("new-through-old", c.current, n2)
-	c.runCommands("new-through-new", c.current, n1)
+	c.runCommands("old-through-new", c.previous, c.previous, n1)
+	c.runCommands("new-through-old", c.current, c.current, n2)
+	c.runCommands("new-through-new", c.current, c.current, n1)
 
 	c.roll(c.current, n2, n3)
 	c.awaitRollbackPeriod()
-	c.runCommands("new-before-rise", c.current, n2)
+	c.runCommands("new-before-rise", c.current, c.current, n2)
 
 	c.run(c.current, "upgrade", "finalize")
 	c.awaitLevel(ring.Level, c.Nodes()...)
-	c.runCommands("old-after-rise", c.previous, n3)
+	c.runCommands("old-after-rise", c.previous, c.current, n3)
 }
 
 // A node of this version summarizes a document from the copies that replicas of the previous release have, and names the one
 // that is behind.
 func TestUpgrade_ExplainsPreviousReplicas(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	n1, n3 := c.Nodes()[0], c.Nodes()[2]
 	c.run(c.previous, "bucket", "create", "carts", "--policy", "merge")
 	c.run(c.previous, "merge", "alice", "-b", "carts", "--inc", "visits=2", "--w", "all")
@@ -165,10 +184,10 @@ func TestUpgrade_ExplainsPreviousReplicas(t *testing.T) {
 }
 
 // A backup chain of the previous release continues with the commands of both, in a mixed cluster and after a rollback. Once
-// the level has risen, the previous command rejects the directory instead of rewriting its manifest.
+// the level has risen, the previous command refuses to back up the cluster, because it would omit settings.
 func TestUpgrade_BackupChain(t *testing.T) {
 	t.Parallel()
-	c := startRelease(t, cluster.PreviousRelease, cluster.Options{Secret: true})
+	c := startPrevious(t, cluster.Options{Secret: true})
 	dir := filepath.Join(t.TempDir(), "backup")
 	c.run(c.previous, "bucket", "create", "orders", "--policy", "lww", "--changes")
 	c.run(c.previous, "backup", dir, "--bucket", "orders")
@@ -203,14 +222,14 @@ func TestUpgrade_BackupChain(t *testing.T) {
 	c.run(c.current, "upgrade", "finalize")
 	c.awaitLevel(ring.Level, c.Nodes()...)
 	extendChain("final", c.current)
-	if out, err := c.try(c.previous, "backup", dir); err == nil || !strings.Contains(out, "upgrade henge") {
-		t.Errorf("the previous command has not rejected the directory: %v\n%s", err, out)
+	if out, err := c.try(c.previous, "backup", dir); err == nil || !strings.Contains(out, "use the command of the cluster's release") {
+		t.Errorf("the previous command has not refused the cluster: %v\n%s", err, out)
 	}
 }
 
-// runCommands runs commands of the previous release's manual with a binary through n. It creates buckets and a token whose
-// names begin with name.
-func (c *upgradeCluster) runCommands(name, binary string, n *cluster.Node) {
+// runCommands runs commands of the previous release's manual with a binary through n, and the backup and the restore with
+// backupBinary. It creates buckets and a token whose names begin with name.
+func (c *upgradeCluster) runCommands(name, binary, backupBinary string, n *cluster.Node) {
 	c.t.Helper()
 	placeholders := strings.NewReplacer("NAME", name, "DIR", filepath.Join(c.t.TempDir(), "backup"))
 
@@ -246,7 +265,11 @@ func (c *upgradeCluster) runCommands(name, binary string, n *cluster.Node) {
 	} {
 		command, program, _ := strings.Cut(placeholders.Replace(step.command), " -- ")
 		args := strings.Fields(fmt.Sprintf("%s --url %s --pinned -- %s", command, n.URL, program))
-		if out := c.run(binary, args...); !strings.Contains(out, step.want) {
+		stepBinary := binary
+		if strings.Contains(step.command, "DIR") {
+			stepBinary = backupBinary
+		}
+		if out := c.run(stepBinary, args...); !strings.Contains(out, step.want) {
 			c.t.Errorf("%s: henge %s printed no %q:\n%s", name, step.command, step.want, out)
 		}
 	}

@@ -31,7 +31,7 @@ const (
 	privatePath  = "/v1/buckets/redis/keys/card"
 	privateValue = "4242"
 
-	// insecureStep is the upgrade step, which errors and logs must name.
+	// insecureStep is the variable that opens a node, which errors and logs must name.
 	insecureStep = "HENGE_INSECURE=true"
 )
 

@@ -31,6 +31,7 @@ func startOpenCluster(t *testing.T) *openCluster {
 		n := s.newHost(fmt.Sprint("n", number), number)
 		n.install(cluster.PreviousRelease.Built(t))
 		n.writeFile(secretFile, c.client.readFile(secretFile))
+		n.env = append(n.env, insecureStep)
 		c.nodes = append(c.nodes, n)
 		c.command += " --join " + n.address() + ":7422"
 	}
@@ -75,7 +76,7 @@ func (c *openCluster) roll(binary string, connect func(*host) string, env ...str
 			n.stop("henge")
 		}
 		n.install(binary)
-		n.env = slices.DeleteFunc(n.env, func(entry string) bool { return entry == insecureStep })
+		unsetInsecure(n)
 		n.env = append(n.env, env...)
 		n.start("henge", c.command)
 		n.awaitLocalProbe("/joinedz")
@@ -83,14 +84,19 @@ func (c *openCluster) roll(binary string, connect func(*host) string, env ...str
 	}
 }
 
-// The upgrade of a cluster without a secret stops at the first node, which leaves its directory untouched. With the
-// variable that the error names, the upgrade completes and can be rolled back.
+func unsetInsecure(n *host) {
+	n.env = slices.DeleteFunc(n.env, func(entry string) bool { return entry == insecureStep })
+}
+
+// The upgrade of a cluster without a secret stops at the first node if that lacks the variable which the error names, and
+// leaves its directory untouched. With the variable, the upgrade completes and can be rolled back.
 func TestUpgrade_ClusterWithoutSecret(t *testing.T) {
 	must.SkipUnlessLong(t)
 	c := startOpenCluster(t)
 	first := c.nodes[0]
 	first.stop("henge")
 	first.install(cluster.Built(t))
+	unsetInsecure(first)
 
 	// Opening the store would at least write its lock file and a new manifest.
 	const listFiles = `find data -printf '%p %s %T@ %C@\n' | sort`
@@ -107,14 +113,14 @@ func TestUpgrade_ClusterWithoutSecret(t *testing.T) {
 	c.roll(cluster.PreviousRelease.Built(t), c.plain, insecureStep)
 }
 
-// A cluster that has a secret and plain_peers=on rejects its clients without a credential once it is upgraded. The log
-// and the rejections name the step, which admits them again until the operator turns plain_peers off.
+// A cluster that has a secret and plain_peers=on rejects its clients without a credential once it is upgraded without
+// the variable. The log and the rejections name that, and it admits them again until the operator turns plain_peers off.
 func TestUpgrade_SecretWithPlainPeers(t *testing.T) {
 	must.SkipUnlessLong(t)
 	c := startOpenCluster(t)
 	first := c.nodes[0]
 	c.command += withSecret
-	c.roll(cluster.PreviousRelease.Built(t), c.plain)
+	c.roll(cluster.PreviousRelease.Built(t), c.plain, insecureStep)
 
 	c.roll(cluster.Built(t), c.admin)
 	for _, n := range c.nodes {
