@@ -26,11 +26,11 @@ func TestDependencies_LinkedModules(t *testing.T) {
 		{"./api/client", []string{"github.com/cespare/xxhash/v2"}},
 		{"./cmd/henge", []string{
 			"github.com/HdrHistogram/hdrhistogram-go", "github.com/cespare/xxhash/v2", "github.com/cockroachdb/pebble/v2",
-			"github.com/coreos/go-systemd/v22", "github.com/go-ini/ini", "github.com/google/pprof",
+			"github.com/coreos/go-systemd/v22", "github.com/google/pprof",
 			"github.com/hashicorp/go-msgpack/v2", "github.com/hashicorp/memberlist", "github.com/klauspost/compress", "github.com/minio/minio-go/v7",
 			"github.com/prometheus/client_golang", "github.com/prometheus/common", "github.com/prometheus/procfs", "github.com/spf13/cobra", "github.com/spf13/pflag",
 			"github.com/yuin/gopher-lua", "go.yaml.in/yaml/v3", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys",
-			"golang.org/x/term", "golang.org/x/text", "google.golang.org/protobuf",
+			"golang.org/x/term", "golang.org/x/text", "google.golang.org/protobuf", "gopkg.in/ini.v1",
 		}},
 	} {
 		const direct = `{{with .Module}}{{if not (or .Main .Indirect)}}{{.Path}}{{end}}{{end}}`

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-ini/ini"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
 )
 
 // findCredentials takes the keys from the environment, or else from the files of the AWS CLI. It never contacts an
