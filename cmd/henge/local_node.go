@@ -7,7 +7,7 @@ import (
 	"os"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // localNodeConfig is the configuration file of the node that the systemd unit runs.

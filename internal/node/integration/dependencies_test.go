@@ -29,7 +29,7 @@ func TestDependencies_LinkedModules(t *testing.T) {
 			"github.com/coreos/go-systemd/v22", "github.com/google/pprof",
 			"github.com/hashicorp/go-msgpack/v2", "github.com/hashicorp/memberlist", "github.com/klauspost/compress", "github.com/minio/minio-go/v7",
 			"github.com/prometheus/client_golang", "github.com/prometheus/common", "github.com/prometheus/procfs", "github.com/spf13/cobra", "github.com/spf13/pflag",
-			"github.com/yuin/gopher-lua", "go.yaml.in/yaml/v3", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys",
+			"github.com/yuin/gopher-lua", "go.yaml.in/yaml/v4", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys",
 			"golang.org/x/term", "golang.org/x/text", "google.golang.org/protobuf", "gopkg.in/ini.v1",
 		}},
 	} {

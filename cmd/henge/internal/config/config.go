@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // Prefix is the prefix of the environment variables that set flags.
@@ -64,7 +64,7 @@ func applyFile(fs *pflag.FlagSet, path string, warn func(string)) error {
 
 	var settings map[string]yaml.Node
 	if err := yaml.Unmarshal(raw, &settings); err != nil {
-		if kind := (*yaml.TypeError)(nil); errors.As(err, &kind) && strings.Contains(err.Error(), "cannot unmarshal") {
+		if errors.As(err, new(*yaml.LoadErrors)) && strings.Contains(err.Error(), "cannot construct") {
 			err = errors.New("want one setting per line, such as log-level: debug")
 		}
 		return fmt.Errorf("configuration file %s: %w", path, err)

@@ -171,7 +171,7 @@ func TestApply_Errors(t *testing.T) {
 			if err == nil {
 				t.Fatal("no error")
 			}
-			if strings.Contains(err.Error(), "strconv") || strings.Contains(err.Error(), "cannot unmarshal") {
+			if strings.Contains(err.Error(), "strconv") || strings.Contains(err.Error(), "cannot construct") {
 				t.Errorf("%q exposes Go internals", err)
 			}
 			for _, want := range c.want {
