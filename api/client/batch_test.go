@@ -42,6 +42,15 @@ func testBatchResults(t *testing.T, b bucket) {
 			t.Errorf("%+v, %v", stored, err)
 		}
 	}
+
+	// A get finds a key that needs escapes or base64.
+	const escaped = "é\"\\\n"
+	mustPut(t, b, escaped, "plums", henge.WriteOptions{})
+	for i, result := range b.Batch(t.Context(), []henge.Item{{Get: escaped}, {Get: "\xff"}}, henge.BatchOptions{}) {
+		if result.Err != nil {
+			t.Errorf("get %d: %v", i, result.Err)
+		}
+	}
 }
 
 // A batch that exceeds the item and size limits of one request is split.

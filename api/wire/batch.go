@@ -2,13 +2,15 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
@@ -158,46 +160,53 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 	return humanize.JSONError(err)
 }
 
+// boundedItem is a BatchItem as ParseBatch decodes it.
+type boundedItem struct {
+	BatchItem
+	Meta boundedMeta `json:"meta"`
+}
+
+// itemOptions accept what encoding/json does, except for unknown fields. They do without its errors, for which it scans
+// each value twice.
+var itemOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false), jsonv2.RejectUnknownMembers(true))
+
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.
 func ParseBatch(body []byte) ([]request.Item, error) {
 	items := make([]request.Item, 0, min(bytes.Count(body, []byte{'\n'}), request.MaxBatch))
-	items, rest := parsePlainItems(items, body)
-	return decodeItems(items, body, len(body)-len(rest))
-}
-
-// decodeItems appends the items of body that follow the given offset.
-func decodeItems(items []request.Item, body []byte, offset int) ([]request.Item, error) {
-	d := json.NewDecoder(bytes.NewReader(body[offset:]))
-	d.DisallowUnknownFields()
-	for n := len(items) + 1; ; n++ {
-		var line struct {
-			BatchItem
-			Meta boundedMeta `json:"meta"`
-		}
-		err := d.Decode(&line)
+	d := jsontext.NewDecoder(bytes.NewBuffer(body), itemOptions) // it reads a bytes.Buffer without copying it
+	for {
+		offset := d.InputOffset()
+		var line boundedItem
+		err := jsonv2.UnmarshalDecode(d, &line)
 		if errors.Is(err, io.EOF) {
 			return items, nil
 		}
-		if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			kind.Field = strings.TrimPrefix(kind.Field, "BatchItem.")
+		if err != nil {
+			return nil, fmt.Errorf("item %d: %w: %w", len(items), request.ErrBadValue, cmp.Or(explainItem(body, offset), err))
 		}
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			syntax.Offset += int64(offset)
-		}
-		var item request.Item
-		if line.BatchItem.Meta = line.Meta; err != nil {
-			err = fmt.Errorf("%w: %w", request.ErrBadValue, humanize.JSONError(err))
-		} else {
-			item, err = line.Request()
-		}
+
+		line.BatchItem.Meta = line.Meta
+		item, err := line.Request()
 		if err == nil {
-			err = request.CheckBatch(n)
+			err = request.CheckBatch(len(items) + 1)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("item %d: %w", n-1, err)
+			return nil, fmt.Errorf("item %d: %w", len(items), err)
 		}
 		items = append(items, item)
 	}
+}
+
+// explainItem decodes the malformed item at an offset of body with encoding/json, so that its error is worded like
+// those of the other routes.
+func explainItem(body []byte, offset int64) error {
+	d := json.NewDecoder(bytes.NewReader(body[offset:]))
+	d.DisallowUnknownFields()
+	err := d.Decode(new(boundedItem))
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		syntax.Offset += offset
+	}
+	return humanize.JSONError(err)
 }
 
 // ProblemOf returns the problem document for the error of an item, or nil if it has none.
