@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/jsonscan"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -81,7 +82,7 @@ func (h hash) search(escaped string) (i int, found bool) {
 
 // decodeString returns the field or value in data[start:end], which indexHash has checked.
 func (h hash) decodeString(start, end int32) string {
-	text, _ := unquote(h.data[start:end])
+	text := jsonscan.Unquote(h.data[start:end])
 	decoded, _ := unescapeBinary(string(text))
 	return decoded
 }
@@ -161,16 +162,6 @@ func quote(text string) []byte {
 	return bytes.TrimSuffix(buf.Bytes(), []byte("\n"))
 }
 
-// unquote decodes a JSON string. It allocates only if the string has an escape.
-func unquote(quoted []byte) ([]byte, error) {
-	if bytes.IndexByte(quoted, '\\') < 0 {
-		return quoted[1 : len(quoted)-1], nil
-	}
-	var text string
-	err := json.Unmarshal(quoted, &text)
-	return []byte(text), err
-}
-
 // parseHash parses the stored form of a hash, and retains data.
 func parseHash(data []byte) (hash, error) {
 	if err := checkHashSize(0, len(data)); err != nil {
@@ -215,8 +206,8 @@ func scanString(data []byte, offset int, separator byte) (text []byte, end int) 
 		return nil, len(data)
 	}
 
-	text, err := unquote(data[offset+1 : end+1])
-	if err != nil || !isCanonicalEscape(text) {
+	text = jsonscan.Unquote(data[offset+1 : end+1])
+	if text == nil || !isCanonicalEscape(text) {
 		return nil, len(data)
 	}
 	return text, end + 1

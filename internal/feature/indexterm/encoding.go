@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hengedb/henge/internal/isotime"
+	"github.com/hengedb/henge/internal/jsonscan"
 )
 
 // This file encodes the text of a field as a component, whose byte order is the order of the field's type.
@@ -55,7 +56,7 @@ func (f *field) encodeJSON(value []byte) (component string, ok bool) {
 		return "", false
 	}
 
-	text := string(unquote(value))
+	text := string(jsonscan.Unquote(value))
 	if f.isTagged && value[0] != '"' {
 		if component, isNumber := encodeTaggedNumber(text); isNumber {
 			return component, true

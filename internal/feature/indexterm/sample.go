@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/hengedb/henge/internal/isotime"
+	"github.com/hengedb/henge/internal/jsonscan"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -98,7 +99,7 @@ func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse
 
 		example := fmt.Sprintf("key %q", key)
 		if found != nil && isScalar(found) {
-			example += fmt.Sprintf(", which has %.64q", unquote(found))
+			example += fmt.Sprintf(", which has %.64q", jsonscan.Unquote(found))
 		}
 
 		// Go's decoder ignores case, so a program reads such a value as if it had the field.
@@ -122,7 +123,7 @@ func (ix *Index) explainOmission(key string, value []byte) (_ Omission, isSparse
 func (f *field) findOmitted(value []byte) (omitted []byte, isOmitted bool) {
 	hasComponent := false
 	visitPath(value, f.path, func(found []byte) bool {
-		if isScalar(found) && f.encode.accepts(string(unquote(found))) {
+		if isScalar(found) && f.encode.accepts(string(jsonscan.Unquote(found))) {
 			hasComponent = true
 			return true
 		}
@@ -188,7 +189,7 @@ func (f *field) describeOmitted(found []byte) string {
 	case found[0] == '{':
 		return fmt.Sprintf("is an object (%q selects one of its fields, such as S or N in an item from DynamoDB)", f.name+"/NAME")
 	}
-	return f.describeMismatch(string(unquote(found)))
+	return f.describeMismatch(string(jsonscan.Unquote(found)))
 }
 
 // inferType returns the type that most of the JSON values have, or "" if they can be sorted as text.
@@ -197,7 +198,7 @@ func inferType(values [][]byte) string {
 	times := 0
 	hasUnquoted := false
 	for _, value := range values {
-		text := string(unquote(value))
+		text := string(jsonscan.Unquote(value))
 		if _, isNumber := encodeNumber(text); isNumber {
 			numbers = append(numbers, text)
 			hasUnquoted = hasUnquoted || value[0] != '"'

@@ -1,11 +1,11 @@
 package document
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"iter"
 	"strings"
+
+	"github.com/hengedb/henge/internal/jsonscan"
 )
 
 // This file measures a request before anything is built from it, because a field costs hundreds of bytes of memory. All
@@ -103,40 +103,12 @@ func children(value []byte) iter.Seq2[string, []byte] {
 			var name string
 			var child []byte
 			if value[0] == '{' {
-				child, rest = cutValue(rest)
-				name = unquote(child)
+				child, rest = jsonscan.Cut(rest)
+				name = string(jsonscan.Unquote(child))
 			}
-			if child, rest = cutValue(rest); !yield(name, child) {
+			if child, rest = jsonscan.Cut(rest); !yield(name, child) {
 				return
 			}
 		}
 	}
-}
-
-// cutValue splits off the first value or field name in b, and drops the delimiter that follows it.
-func cutValue(b []byte) (value, rest []byte) {
-	for i, depth, inString := 0, 0, false; i < len(b); i++ {
-		switch c := b[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			inString = !inString
-		case inString:
-		case c == '{' || c == '[':
-			depth++
-		case depth == 0 && (c == ',' || c == ':' || c == '}' || c == ']'):
-			return b[:i:i], b[i+1:]
-		case c == '}' || c == ']':
-			depth--
-		}
-	}
-	return b, nil
-}
-
-func unquote(quoted []byte) (text string) {
-	if bytes.IndexByte(quoted, '\\') < 0 {
-		return string(quoted[1 : len(quoted)-1])
-	}
-	_ = json.Unmarshal(quoted, &text) // cannot fail for a valid JSON string
-	return text
 }

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/hengedb/henge/internal/jsonscan"
 )
 
 // Every release applies the edits of an update by stage, and within a stage by path. An update is accepted only if that has
@@ -132,7 +134,7 @@ func (u *Update) listEdits(encoded []byte) (edits []edit) {
 		case "drop":
 			for _, text := range children(changes) {
 				if text[0] == '"' {
-					edits = append(edits, edit{stage: stageDrop, path: unquote(text)})
+					edits = append(edits, edit{stage: stageDrop, path: string(jsonscan.Unquote(text))})
 				}
 			}
 		case "set":

@@ -5,7 +5,8 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strconv"
-	"strings"
+
+	"github.com/hengedb/henge/internal/jsonscan"
 )
 
 // This file compares the elements of a set by their values, because encoders differ in how they escape strings, order
@@ -61,7 +62,7 @@ func withoutValues(members, elements [][]byte) [][]byte {
 // hasSpellings reports whether equalJSON can distinguish a value from an equal one. Among strings, it distinguishes only the
 // line and paragraph separators of Unicode from their escapes.
 func hasSpellings(value []byte) bool {
-	return value[0] != '"' || strings.ContainsAny(unquote(value), "\u2028\u2029")
+	return value[0] != '"' || bytes.ContainsAny(jsonscan.Unquote(value), "\u2028\u2029")
 }
 
 const (
@@ -106,10 +107,10 @@ func (e *canonicalEncoder) appendValue(text []byte) (rest []byte) {
 		return rest[1:]
 	}
 
-	scalar, _ := cutValue(text)
+	scalar := text[:jsonscan.ScalarLength(text)]
 	switch {
 	case scalar[0] == '"' && bytes.IndexByte(scalar, '\\') >= 0:
-		e.out = append(append(e.out, '"'), unquote(scalar)...)
+		e.out = append(append(e.out, '"'), jsonscan.Unquote(scalar)...)
 	case scalar[0] == '"':
 		e.out = append(e.out, scalar[:len(scalar)-1]...)
 	case scalar[0] >= 'a': // true, false or null
