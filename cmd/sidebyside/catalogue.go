@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -130,7 +131,7 @@ func (m *catalogueRun) measureCapacity(ctx context.Context) error {
 	// The puts of these loads follow a restart, so they leave obsolete actors for garbage collection to consider.
 	return m.runRestarted(ctx, func(ctx context.Context) error {
 		for _, w := range catalogueMixes {
-			l := m.newLoad(w, m.maxClients())
+			l := m.newLoad(w, m.clients)
 			l.WarmUp = 0
 			l.Duration = time.Duration(capacityShare * float64(l.Duration))
 			result := sustainedLoad{Load: w.Name + ", closed loop"}
@@ -182,7 +183,7 @@ func (m *catalogueRun) runRestarted(ctx context.Context, measure func(context.Co
 
 // measureOpenLoop measures the floor under a load, and then the restarted cluster.
 func (m *catalogueRun) measureOpenLoop(ctx context.Context, w loadgen.Workload, rate float64) (result sustainedLoad, err error) {
-	l := m.newLoad(w, spareClients*m.maxClients())
+	l := m.newLoad(w, spareClients*m.clients)
 	l.Rate = rate
 	result.Load = fmt.Sprintf("%s at %s/s", w.Name, formatFigure(rate))
 	result.Floor, err = m.measureFloor(ctx, l)
@@ -253,17 +254,31 @@ func (m *catalogueRun) record(name string, value float64) {
 	m.logf("%s: %s", name, formatFigure(value))
 }
 
+// phaseResult is the result of one load.
+type phaseResult struct {
+	measurement
+	latencies    latencies
+	writtenBytes uint64 // including those of the background work that followed the load
+}
+
 // runPhase runs a load, waits for its compactions, and records its rate, its failures and the nodes' memory.
-func (m *catalogueRun) runPhase(ctx context.Context, phase string, l loadgen.Load) (slice, error) {
-	t, err := m.cluster.sys.accessPaths[0].open(ctx, m.cluster.config)
+func (m *catalogueRun) runPhase(ctx context.Context, phase string, l loadgen.Load) (phaseResult, error) {
+	pids := m.cluster.nodePIDs()
+	before, err := readUsage(pids)
 	if err != nil {
-		return slice{}, err
+		return phaseResult{}, err
+	}
+	t, err := m.cluster.open(ctx)
+	if err != nil {
+		return phaseResult{}, err
 	}
 
 	// Each phase gets its own seed, or it would find the previous one's keys in the caches.
 	l.Seed += uint64(len(m.figures))
-	s, err := measureSlice(ctx, m.cluster, t, l)
-	switch err := errors.Join(err, t.Close()); {
+	r, err := m.cluster.runLoad(ctx, t, l)
+	after, idleErr := waitIdle(ctx, pids, idleInterval)
+	s := phaseResult{newMeasurement(r), newHistograms(r), after.writtenBytes - before.writtenBytes}
+	switch err := errors.Join(err, idleErr, t.Close()); {
 	case err != nil:
 		return s, fmt.Errorf("%s: %w", phase, err)
 	case s.Unmeasured != "":
@@ -281,7 +296,7 @@ func (m *catalogueRun) runPhase(ctx context.Context, phase string, l loadgen.Loa
 // putEveryKey puts each key once, and records the bytes written and the disk space, including those of the WAL and of the
 // compactions that follow.
 func (m *catalogueRun) putEveryKey(ctx context.Context, phase string) error {
-	l := m.newLoad(loadgen.Workload{Name: phase, Choice: loadgen.Uniform}, m.maxClients())
+	l := m.newLoad(loadgen.Workload{Name: phase, Choice: loadgen.Uniform}, m.clients)
 	l.Workload.Shares[loadgen.Insert] = 100
 	l.WarmUp = 0
 	l.Duration = 0 // until all keys are stored
@@ -291,8 +306,8 @@ func (m *catalogueRun) putEveryKey(ctx context.Context, phase string) error {
 	}
 
 	var diskBytes int64
-	err = m.cluster.walkData(func(f *os.File) error {
-		info, err := f.Stat()
+	err = m.cluster.walkData(func(_ string, entry fs.DirEntry) error {
+		info, err := entry.Info()
 		if err == nil {
 			diskBytes += info.Size()
 		}
@@ -300,15 +315,20 @@ func (m *catalogueRun) putEveryKey(ctx context.Context, phase string) error {
 	})
 
 	storedBytes := nodes * float64(m.keys) * float64(m.size)
-	m.record(phase+": bytes written per byte put, on each node", float64(s.WrittenBytes)/storedBytes)
+	m.record(phase+": bytes written per byte put, on each node", float64(s.writtenBytes)/storedBytes)
 	m.record(phase+": bytes on disk per byte stored, on each node", float64(diskBytes)/storedBytes)
 	return err
 }
 
-// walkData passes every file of the cluster's nodes to visit.
-func (c *cluster) walkData(visit func(*os.File) error) (err error) {
+// walkData passes every file of the cluster's nodes to visit. The nodes are running, so files may disappear.
+func (c *cluster) walkData(visit func(path string, entry fs.DirEntry) error) (err error) {
 	for i := range nodes {
-		err = errors.Join(err, walkFiles(c.nodeDir(i), visit))
+		err = errors.Join(err, filepath.WalkDir(c.nodeDir(i), func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() {
+				err = visit(path, entry)
+			}
+			return ignoreNotExist(err)
+		}))
 	}
 	return err
 }

@@ -42,14 +42,12 @@ func (m *catalogueRun) withoutPageCache(ctx context.Context, measure func(contex
 
 // listTables returns the paths of the nodes' sstables.
 func (c *cluster) listTables() (paths []string, err error) {
-	for i := range nodes {
-		err = errors.Join(err, filepath.WalkDir(c.nodeDir(i), func(path string, _ fs.DirEntry, err error) error {
-			if filepath.Ext(path) == ".sst" {
-				paths = append(paths, path)
-			}
-			return ignoreNotExist(err)
-		}))
-	}
+	err = c.walkData(func(path string, _ fs.DirEntry) error {
+		if filepath.Ext(path) == ".sst" {
+			paths = append(paths, path)
+		}
+		return nil
+	})
 	return paths, err
 }
 

@@ -33,9 +33,10 @@ const (
 	// collectorMetric counts the bytes that garbage collection has paid for, which shows whether a load has covered a scan.
 	collectorMetric = `henge_governor_bytes_total{class="reaping"}`
 
-	// maxStolenCores is the steal time in an interval above which its load is void. Like maxForeignCores, it is never
-	// adjusted to a run's results.
-	maxStolenCores = 0.05
+	// A load is void if the host or other programs take more CPU than this in an interval. The limits are never adjusted to
+	// a run's results.
+	maxStolenCores  = 0.05
+	maxForeignCores = 0.2
 
 	probeFile = "probe"
 	// diskProbeRate gives about 1,200 reads and as many fsyncs a minute, and takes 2% of a device with 3,000 IOPS.
@@ -101,7 +102,7 @@ func (m *catalogueRun) sustain(ctx context.Context, l loadgen.Load, result *sust
 	requests := observeIntervals(&l)
 	probes := observeIntervals(&probeLoad)
 
-	var measured slice
+	var measured phaseResult
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
 		measured, err = m.runPhase(ctx, result.Load, l)
@@ -117,7 +118,7 @@ func (m *catalogueRun) sustain(ctx context.Context, l loadgen.Load, result *sust
 	}
 
 	result.Rate = measured.Rate
-	result.Latencies = measured.Latencies
+	result.Latencies = measured.latencies
 	for i := range result.Intervals {
 		result.Intervals[i].Requests = requests[i]
 		result.Intervals[i].Probe = probes[i]
@@ -222,14 +223,14 @@ type unusedCPU struct {
 	cores                 int
 }
 
-// idleShareSince divides by the elapsed time, and not by the sum of the kernel's counters, for the reason that readForeignCPU
-// gives.
+// idleShareSince divides by the elapsed time, and not by the sum of the kernel's counters. The kernel measures idle time, but
+// only samples busy time at its ticks, with which a load at a fixed rate stays in phase.
 func (u unusedCPU) idleShareSince(before unusedCPU) float64 {
 	return (u.idle - before.idle) / (u.at.Sub(before.at).Seconds() * float64(u.cores))
 }
 
-// readUnusedCPU reads the idle time, the steal time, and the CPU time of all programs other than the given processes. Unlike
-// readForeignCPU, it leaves out the kernel's threads, which work for the nodes during a load.
+// readUnusedCPU reads the idle time, the steal time, and the CPU time of all programs other than the given processes. It
+// leaves out the kernel's threads, which work for the nodes during a load.
 func readUnusedCPU(ours []int) (unusedCPU, error) {
 	const (
 		kernelThreadFlag = 0x200000 // PF_KTHREAD

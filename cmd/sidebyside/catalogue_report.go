@@ -15,7 +15,7 @@ func (m *catalogueRun) writeReport() error {
 	setup := fmt.Sprintf("Three nodes with --memory-mib %d and GOMAXPROCS=%d, and the load generator, on one machine with %s, %d uniformly chosen keys, "+
 		"values of %d bytes. Closed loops have %d clients, and last %.4g s. An open loop begins %g s after a restart and lasts %g s, "+
 		"and the nodes' first scan is due in its middle. Its latency counts from the time that a request was due. The target is a p99 below %d ms.",
-		catalogueMemoryMiB, catalogueProcs(), describeMachine(), m.keys, m.size, m.maxClients(), capacityShare*m.seconds, m.warmUp, m.seconds, targetMicros/1000)
+		catalogueMemoryMiB, catalogueProcs(), describeMachine(), m.keys, m.size, m.clients, capacityShare*m.seconds, m.warmUp, m.seconds, targetMicros/1000)
 	raw, err := json.Marshal(map[string]any{"conditions": setup, "searches": m.searches, "figures": m.figures, "loads": m.sustained})
 
 	sections := []string{setup + "\n"}

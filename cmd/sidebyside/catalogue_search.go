@@ -7,6 +7,7 @@ import (
 )
 
 const (
+	targetMicros = 10_000 // Henge's latency target
 	// firstUtilization is the rate of a search's first load, as a fraction of the capacity. An open loop saturates the cores
 	// well below the capacity, because evenly spaced requests share fewer fsyncs and socket writes than waiting callers do.
 	firstUtilization = 1.0 / 3

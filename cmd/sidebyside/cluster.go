@@ -25,6 +25,8 @@ type cluster struct {
 	subdir string // if set, a node's data is below its directory, which may be a mount point that other clusters share
 	procs  int    // if set, the GOMAXPROCS of each node
 	nodes  []*nodeProcess
+
+	records []*record // the keys of the conditional writes; created by their first turn
 }
 
 type nodeProcess struct {
@@ -32,7 +34,15 @@ type nodeProcess struct {
 	killed bool // killed on purpose, so its exit is not an error
 }
 
-// startTimeout bounds the wait for a cluster to become ready. etcd takes half a minute with ten million keys.
+func (p *nodeProcess) stop() error {
+	err := p.Stop(stopTimeout + pollInterval)
+	if p.killed {
+		return nil
+	}
+	return err
+}
+
+// startTimeout bounds the wait for a cluster to become ready.
 const startTimeout = 3 * time.Minute
 
 // startCluster starts the nodes of sys in dir and waits until they accept writes.
@@ -43,7 +53,7 @@ func startCluster(ctx context.Context, sys system, dir string, flags ...string) 
 
 // startOnFreePorts starts a new cluster, and passes the given flags to its binary.
 func (c *cluster) startOnFreePorts(ctx context.Context, flags ...string) error {
-	ports, err := freePorts(ctx, (nodes+1)*portsPerNode)
+	ports, err := freePorts(ctx, nodes*portsPerNode)
 	if err != nil {
 		return err
 	}
@@ -53,13 +63,13 @@ func (c *cluster) startOnFreePorts(ctx context.Context, flags ...string) error {
 
 // start starts the nodes and waits until they accept writes. It also restarts a stopped cluster.
 func (c *cluster) start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
 	c.nodes = nil
 	for i := range nodes {
-		if err := c.startNode(i); err != nil {
+		p, err := c.startNode(i)
+		if err != nil {
 			return errors.Join(err, c.stop())
 		}
+		c.nodes = append(c.nodes, p)
 	}
 	if err := c.waitReady(ctx); err != nil {
 		return errors.Join(fmt.Errorf("start %s: %w; its logs are in %s", c.sys.name, err, c.dir), c.stop())
@@ -67,22 +77,13 @@ func (c *cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// startNode starts node i, which must be the next index of c.nodes.
-func (c *cluster) startNode(i int) error {
+func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, c.config.name(i), c.subdir) }
+
+// startNode runs this program again as node i.
+func (c *cluster) startNode(i int) (*nodeProcess, error) {
 	s := c.config
 	s.Index = i
 	s.Dir = c.nodeDir(i)
-	p, err := startNode(s, s.Dir+".log")
-	if err == nil {
-		c.nodes = append(c.nodes, p)
-	}
-	return err
-}
-
-func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, c.config.name(i), c.subdir) }
-
-// startNode runs this program again as the node that s describes.
-func startNode(s nodeConfig, logFile string) (*nodeProcess, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -94,14 +95,17 @@ func startNode(s nodeConfig, logFile string) (*nodeProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := subprocess.Start(subprocess.Options{Path: program, Args: []string{nodeArgument, string(encoded)}, Log: logFile})
+	p, err := subprocess.Start(subprocess.Options{Path: program, Args: []string{nodeArgument, string(encoded)}, Log: s.Dir + ".log"})
 	return &nodeProcess{Child: p}, err
 }
 
 const pollInterval = 200 * time.Millisecond
 
-// waitReady polls checkReady until it succeeds, a node exits or ctx is done.
+// waitReady polls checkReady until it succeeds, a node exits, or startTimeout has passed.
 func (c *cluster) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+
 	for {
 		err := c.checkReady(ctx)
 		if err == nil {
@@ -123,7 +127,7 @@ func (c *cluster) waitReady(ctx context.Context) error {
 // probeTimeout bounds one call of checkReady.
 const probeTimeout = 5 * time.Second
 
-// checkReady verifies that a put and a get succeed through each of the system's clients and protocols.
+// checkReady verifies that a put and a get succeed.
 func (c *cluster) checkReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -132,23 +136,29 @@ func (c *cluster) checkReady(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, d := range c.sys.accessPaths {
-		t, err := d.open(ctx, c.config)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(t.Put(ctx, loadgen.Key(0), []byte("first")), t.Get(ctx, loadgen.Key(0)), t.Close()); err != nil {
-			return err
-		}
+
+	t, err := c.open(ctx)
+	if err != nil {
+		return err
 	}
-	return nil
+	return errors.Join(t.Put(ctx, loadgen.Key(0), []byte("first")), t.Get(ctx, loadgen.Key(0)), t.Close())
+}
+
+// open returns a new client of the cluster.
+func (c *cluster) open(ctx context.Context) (target, error) { return c.sys.open(ctx, c.config) }
+
+// runLoad runs a load from this process, and measures the CPU of the nodes.
+func (c *cluster) runLoad(ctx context.Context, t loadgen.Target, l loadgen.Load) (loadgen.Result, error) {
+	l.Processes = c.processes()
+	r, err := loadgen.Run(ctx, t, l)
+	return r, errors.Join(err, context.Cause(ctx))
 }
 
 // processes returns the load generator and the node processes to measure. Nodes are found by their client port, because
 // an external binary runs as a grandchild.
 func (c *cluster) processes() []loadgen.Process {
 	all := []loadgen.Process{{Name: loadName, PID: os.Getpid()}}
-	for i := range nodes {
+	for i := range c.nodes {
 		p := loadgen.Process{Name: c.config.name(i)}
 		p.PID, p.Err = loadgen.ListenerPID(c.config.port(i, clientPort))
 		all = append(all, p)
@@ -165,7 +175,7 @@ func (c *cluster) stop() error {
 	var stopping sync.WaitGroup
 	for i, p := range c.nodes {
 		stopping.Go(func() {
-			if err := p.Stop(stopTimeout + pollInterval); err != nil && !p.killed {
+			if err := p.stop(); err != nil {
 				problems[i] = fmt.Errorf("%s, node %d: %w", c.sys.name, i, err)
 			}
 		})

@@ -1,10 +1,10 @@
-// Command sidebyside benchmarks Henge against etcd and NATS JetStream KV. For one system at a time, it starts three
-// nodes on this machine and runs the same workloads through the system's own Go client, for several rounds. It writes a
-// table and a chart.
+// Command sidebyside benchmarks Henge against etcd, NATS JetStream KV and another version of itself. It starts a cluster
+// of three nodes for each on this machine, and lets the clusters take short turns at the same loads. Each cluster of Henge
+// has a control, which is a second cluster of the same binary or of the other version, and whose ratio shows the noise.
+// The loads are listed in cases.go.
 //
-// With -latency, it instead measures latency at fixed request rates, and with -growth, how the systems scale with the
-// number of keys. -goodput measures overload, -catalogue a cluster with more data than memory, and -embedded a single
-// node beside bbolt, Badger and Pebble. -before compares two versions of Henge.
+// -catalogue instead measures a cluster with more data than memory, and -embedded a single node beside bbolt, Badger and
+// Pebble.
 //
 // Each node is a separate process that runs this program with a hidden argument. That process either embeds the system
 // as a library or starts its binary.

@@ -8,13 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
 // embeddedDefaults replace the defaults of other flags when -embedded is set. The keys fit in every store's cache.
-var embeddedDefaults = []string{"-keys", "10000", "-size", "100", "-seconds", "0.5", "-warm-up", "0.1"}
+var embeddedDefaults = []string{"-size", "100", "-warm-up", "0.1", "-rounds", "3"}
 
 // embeddedLoad is a closed loop of -embedded.
 type embeddedLoad struct {
@@ -32,22 +31,28 @@ func (b *benchmark) embeddedLoads() []embeddedLoad {
 		{name: "scanned key", workload: gets, callers: 1, isScan: true},
 		{name: "synced put, one caller", workload: puts, callers: 1},
 		{name: "synced put, four callers", workload: puts, callers: 4},
-		{name: fmt.Sprintf("synced put, %d callers", b.maxClients()), workload: puts, callers: b.maxClients()},
+		{name: fmt.Sprintf("synced put, %d callers", b.clients), workload: puts, callers: b.clients},
 	}
 }
 
-// measureEmbedded measures the stores that run inside this process, in alternating rounds.
+// measureEmbedded measures the stores that run inside this process. It rotates their order, so that none always inherits
+// the machine's state from the same predecessor.
 func (b *benchmark) measureEmbedded(ctx context.Context) error {
-	return b.runRounds(embeddedSystems(), func(sys system, round int) error {
-		dir := filepath.Join(b.dir, fmt.Sprintf("embedded-%s-%d", sys.name, round+1))
-		store, err := sys.embed(ctx, dir)
-		if err != nil {
-			return err
+	all := embeddedSystems()
+	for round := range b.rounds {
+		for i := range all {
+			sys := all[(i+round)%len(all)]
+			dir := filepath.Join(b.dir, fmt.Sprintf("embedded-%s-%d", sys.name, round+1))
+			store, err := sys.embed(ctx, dir)
+			if err == nil {
+				err = errors.Join(b.measureStore(ctx, sys.name, store, round), store.Close(), os.RemoveAll(dir))
+			}
+			if err != nil {
+				return fmt.Errorf("round %d: %s: %w", round+1, sys.name, err)
+			}
 		}
-
-		err = b.measureStore(ctx, sys.name, store, round)
-		return errors.Join(err, store.Close(), os.RemoveAll(dir))
-	})
+	}
+	return nil
 }
 
 func (b *benchmark) measureStore(ctx context.Context, name string, store embeddedStore, round int) error {
@@ -108,16 +113,15 @@ func (b *benchmark) writeEmbeddedResults() error {
 	var rows []medianRow
 	for _, load := range b.embeddedLoads() {
 		for _, sys := range embeddedSystems() {
-			rounds := slices.DeleteFunc(slices.Clone(b.points), func(p measurement) bool { return p.Load != load.name || p.System != sys.name })
-			if len(rounds) > 0 {
+			if rounds := b.findTurns(sys.name, load.name); len(rounds) > 0 {
 				rows = append(rows, newMedianRow(rounds))
 			}
 		}
 	}
 
 	setup := fmt.Sprintf("Each store runs inside the load generator, on a machine with %s, %d uniformly chosen keys, values of %d bytes, "+
-		"closed loop, %g s per workload, medians of %s. CPU is per key, and includes the load generator.",
-		describeMachine(), b.keys, b.size, b.seconds, b.describeRounds())
+		"closed loop, %g s per workload, medians of up to %d rounds. CPU is per key, and includes the load generator.",
+		describeMachine(), b.keys, b.size, b.seconds, b.rounds)
 	raw, err := json.MarshalIndent(map[string]any{"conditions": setup, "medians": rows, "rounds": b.points}, "", "  ")
 	if err != nil {
 		return err

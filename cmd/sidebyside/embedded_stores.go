@@ -188,3 +188,12 @@ func (s pebbleStore) Scan(ctx context.Context, visit func([]byte)) error {
 	}
 	return it.Close()
 }
+
+// discardLogger silences Pebble, which also returns its errors.
+type discardLogger struct{}
+
+func (discardLogger) Infof(string, ...any)  {}
+func (discardLogger) Errorf(string, ...any) {}
+
+// Fatalf panics, because Pebble requires that it does not return.
+func (discardLogger) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

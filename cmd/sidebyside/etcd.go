@@ -1,16 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
@@ -20,15 +15,27 @@ import (
 )
 
 func etcdSystem() system {
-	const synced = "a put is on disk on two of three nodes"
 	return system{
-		name: "etcd", serve: serveEtcd, pickVictim: etcdLeader, growth: etcdGrowth(),
-		accessPaths: []accessPath{
-			{"etcd, gRPC", synced + "; reads are linearizable", openEtcd()},
-			{"etcd, gRPC, serializable", synced + "; reads are served by any node and may be stale", openEtcd(clientv3.WithSerializable())},
-			{"etcd, HTTP gateway", synced + "; reads are linearizable", openGateway},
-		},
+		name: etcdName, title: "etcd", serve: serveEtcd, ready: etcdReady, open: openEtcd, pickVictim: etcdLeader,
+		guarantee: "a put is on disk on two of three nodes; reads are linearizable",
 	}
+}
+
+const etcdName = "etcd"
+
+// etcdReady returns an error unless every node has caught up, which a linearizable read waits for.
+func etcdReady(ctx context.Context, s nodeConfig) error {
+	for i := range nodes {
+		c, err := dialEtcd(s.onlyNode(i))
+		if err != nil {
+			return err
+		}
+		_, err = c.Get(ctx, loadgen.Key(0))
+		if err := errors.Join(err, c.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var errNoLeader = errors.New("the cluster has no leader")
@@ -89,10 +96,7 @@ func serveEtcd(s nodeConfig) (func() error, error) {
 const opTimeout = 10 * time.Second
 
 // etcdClient uses etcd's gRPC client.
-type etcdClient struct {
-	c    *clientv3.Client
-	read []clientv3.OpOption
-}
+type etcdClient struct{ c *clientv3.Client }
 
 // dialEtcd returns a client with logging disabled. Failures are counted instead, and a log line for each would bury the
 // results.
@@ -100,14 +104,12 @@ func dialEtcd(s nodeConfig) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: s.addrs(clientPort), DialTimeout: opTimeout, Logger: zap.NewNop()})
 }
 
-func openEtcd(read ...clientv3.OpOption) func(context.Context, nodeConfig) (target, error) {
-	return func(_ context.Context, s nodeConfig) (target, error) {
-		c, err := dialEtcd(s)
-		if err != nil {
-			return nil, err
-		}
-		return &etcdClient{c, read}, nil
+func openEtcd(_ context.Context, s nodeConfig) (target, error) {
+	c, err := dialEtcd(s)
+	if err != nil {
+		return nil, err
 	}
+	return &etcdClient{c}, nil
 }
 
 var errNotFound = errors.New("a stored key was not found")
@@ -115,7 +117,7 @@ var errNotFound = errors.New("a stored key was not found")
 func (e *etcdClient) Get(ctx context.Context, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	r, err := e.c.Get(ctx, key, e.read...)
+	r, err := e.c.Get(ctx, key)
 	if err == nil && len(r.Kvs) == 0 {
 		err = errNotFound
 	}
@@ -131,121 +133,59 @@ func (e *etcdClient) Put(ctx context.Context, key string, value []byte) error {
 
 func (e *etcdClient) Close() error { return e.c.Close() }
 
-// gatewayClient uses etcd's JSON-over-HTTP gateway.
-type gatewayClient struct{ *httpClient }
-
-func openGateway(_ context.Context, s nodeConfig) (target, error) {
-	return gatewayClient{newHTTPClient(s)}, nil
-}
-
-// keyValue is the gateway's representation of a key and value, both in base64.
-type keyValue struct {
-	Key   []byte `json:"key"`
-	Value []byte `json:"value,omitempty"`
-}
-
-func (g gatewayClient) Get(ctx context.Context, key string) error {
-	var resp struct {
-		Kvs []keyValue `json:"kvs"`
-	}
-	if err := g.call(ctx, "range", keyValue{Key: []byte(key)}, &resp); err != nil {
-		return err
+// Read implements conditionalStore.
+func (e *etcdClient) Read(ctx context.Context, r *record) ([]byte, error) {
+	resp, err := e.c.Get(ctx, r.key)
+	if err != nil {
+		return nil, err
 	}
 	if len(resp.Kvs) == 0 {
-		return errNotFound
+		return nil, errNotFound
+	}
+	r.revision = resp.Kvs[0].ModRevision
+	return resp.Kvs[0].Value, nil
+}
+
+var errRevisionChanged = errors.New("the transaction's comparison failed")
+
+// Swap implements conditionalStore with one transaction. The revision of an absent key is 0.
+func (e *etcdClient) Swap(ctx context.Context, records []*record, values [][]byte) error {
+	conditions := make([]clientv3.Cmp, len(records))
+	writes := make([]clientv3.Op, len(records))
+	for i, r := range records {
+		conditions[i] = clientv3.Compare(clientv3.ModRevision(r.key), "=", r.revision)
+		writes[i] = clientv3.OpPut(r.key, string(values[i]))
+	}
+
+	resp, err := e.c.Txn(ctx).If(conditions...).Then(writes...).Commit()
+	if err != nil {
+		return err
+	}
+	if !resp.Succeeded {
+		return errRevisionChanged
+	}
+	for _, r := range records {
+		r.revision = resp.Header.Revision
 	}
 	return nil
 }
 
-func (g gatewayClient) Put(ctx context.Context, key string, value []byte) error {
-	return g.call(ctx, "put", keyValue{[]byte(key), value}, &struct{}{})
-}
-
-func (g gatewayClient) call(ctx context.Context, op string, p keyValue, resp any) error {
-	body, err := json.Marshal(p)
+// Update implements conditionalStore with the loop of etcd's STM: a linearizable read, and a transaction that compares the
+// revision. A transaction that loses returns the new value, so that the retry needs no further read.
+func (e *etcdClient) Update(ctx context.Context, key string, modify func([]byte) []byte) error {
+	read, err := e.c.Get(ctx, key)
 	if err != nil {
 		return err
 	}
-	got, err := g.send(ctx, http.MethodPost, "/v3/kv/"+op, body)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(got, resp)
-}
 
-// maxConnections is the size of connection pools, chosen to cover the clients of the default workloads.
-const maxConnections = 256
-
-// httpClient sends plain HTTP requests to the nodes, round-robin.
-type httpClient struct {
-	http    *http.Client
-	addrs   []string
-	counter atomic.Uint64
-}
-
-func newHTTPClient(s nodeConfig) *httpClient {
-	return &httpClient{addrs: s.addrs(clientPort), http: &http.Client{
-		Transport: &http.Transport{MaxIdleConns: maxConnections, MaxIdleConnsPerHost: maxConnections}, Timeout: opTimeout,
-	}}
-}
-
-// send sends a request to the next node and returns the response body. Any status other than 2xx is an error.
-func (w *httpClient) send(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	at := "http://" + w.addrs[w.counter.Add(1)%uint64(len(w.addrs))] + path
-	r, err := http.NewRequestWithContext(ctx, method, at, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	resp, err := w.http.Do(r)
-	if err != nil {
-		return nil, err
-	}
-	got, err := io.ReadAll(resp.Body)
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return nil, err
-	}
-	if resp.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %s", resp.Status, got)
-	}
-	return got, nil
-}
-
-// Close closes the idle connections.
-func (w *httpClient) Close() error { //nolint:unparam // required by target
-	w.http.CloseIdleConnections()
-	return nil
-}
-
-func etcdGrowth() *growthHooks { return &growthHooks{fill: fillEtcd} }
-
-// fillEtcd stores the keys in transactions.
-func fillEtcd(ctx context.Context, s *cluster, l loadgen.Load, _ func(string, ...any)) error {
-	c, err := dialEtcd(s.config)
-	if err != nil {
-		return err
-	}
-	err = fillInBatches(ctx, l, func(ctx context.Context, from, to int, v *valueSource) error {
-		var all []clientv3.Op
-		for i := from; i < to; i++ {
-			all = append(all, clientv3.OpPut(loadgen.Key(i), string(v.next())))
+	for found := read.Kvs; len(found) > 0; {
+		isUnchanged := clientv3.Compare(clientv3.ModRevision(key), "=", found[0].ModRevision)
+		write := clientv3.OpPut(key, string(modify(found[0].Value)))
+		resp, err := e.c.Txn(ctx).If(isUnchanged).Then(write).Else(clientv3.OpGet(key)).Commit()
+		if err != nil || resp.Succeeded {
+			return err
 		}
-		_, err := c.Txn(ctx).Then(all...).Commit()
-		return err
-	})
-	return errors.Join(err, c.Close())
-}
-
-// PutIn emulates a bucket with a key prefix.
-func (e *etcdClient) PutIn(ctx context.Context, bucket, key string) error {
-	return e.Put(ctx, bucket+"/"+key, []byte(key))
-}
-
-// List counts the keys with the bucket's prefix. It fetches them rather than a count, to be comparable with the other
-// systems.
-func (e *etcdClient) List(ctx context.Context, bucket string) (int, error) {
-	r, err := e.c.Get(ctx, bucket+"/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-	if err != nil {
-		return 0, err
+		found = resp.Responses[0].GetResponseRange().Kvs
 	}
-	return len(r.Kvs), nil
+	return errNotFound
 }

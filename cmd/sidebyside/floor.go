@@ -23,12 +23,13 @@ import (
 //
 // A request is a 4-byte length and a value, which is empty for a get. The response is one byte.
 func floorSystem() system {
-	return system{name: floorName, serve: serveFloor, accessPaths: []accessPath{{
-		floorName, "not a store; a put is two loopback round trips and an fdatasync, and a get is one round trip",
-		func(_ context.Context, s nodeConfig) (target, error) {
+	return system{
+		name: floorName, title: "Floor", serve: serveFloor,
+		guarantee: "not a store; a put is two loopback round trips and an fdatasync, and a get is one round trip",
+		open: func(_ context.Context, s nodeConfig) (target, error) {
 			return newFloorClient(s.addr(0, clientPort)), nil
 		},
-	}}}
+	}
 }
 
 const (
@@ -114,6 +115,9 @@ func serveFloorConn(c net.Conn, put func(value []byte) error) error {
 		}
 	}
 }
+
+// maxConnections is the size of the connection pool, which covers the clients of the default open loops.
+const maxConnections = 256
 
 // floorClient uses one connection per request in flight.
 type floorClient struct {

@@ -10,7 +10,7 @@ import (
 )
 
 // histogram counts requests by their latency in microseconds, rounded up to two significant digits so that the
-// histogram of every slice can be published.
+// histogram of every interval can be published.
 type histogram map[int64]int64
 
 // failedMicros is the latency of a request that failed or was never sent. Leaving those out would lower the percentiles
@@ -69,11 +69,6 @@ func (h histogram) countWithin(limit int64) (count int64) {
 	return count
 }
 
-// percentWithin returns the percentage of the requests that took at most the given number of microseconds.
-func (h histogram) percentWithin(limit int64) float64 {
-	return 100 * float64(h.countWithin(limit)) / float64(max(h.countWithin(failedMicros), 1))
-}
-
 // percentile returns the lowest latency that the given percentage of the requests did not exceed, or 0 without requests.
 func (h histogram) percentile(percent float64) float64 {
 	remaining := int64(math.Ceil(percent * float64(h.countWithin(failedMicros)) / 100))
@@ -94,12 +89,6 @@ type estimate struct {
 }
 
 const bootstrapSamples = 1000
-
-// bootstrap applies statistic to the pooled histograms, and finds its interval by resampling whole histograms. Resampling
-// single requests would give far too narrow an interval, because one stall delays many consecutive requests.
-func bootstrap(all []histogram, statistic func(histogram) float64) estimate {
-	return resample(all, func(sample []histogram) float64 { return statistic(pool(sample)) })
-}
 
 // resample returns a statistic of all, with its bootstrap interval. statistic may reorder its argument.
 func resample[T any](all []T, statistic func([]T) float64) estimate {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,7 +11,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -38,78 +38,57 @@ func exit(err error) {
 }
 
 type options struct {
-	systems     []string
-	clients     []int
-	rounds      int
-	peerRounds  int // rounds of the systems other than Henge; 0 means the same as rounds
-	primaryOnly bool
-	putsOnly    bool
-	goodput     bool
+	systems         []string
+	cases           []string
+	openLoops       []openLoop // the loads of the case "latency"
+	clients         int
+	rounds          int
+	faultRounds     int // rounds of the disruptive loads
+	seconds         float64
+	warmUp          float64
+	overloadSeconds float64
+	keys            int
+	size            int
+	seed            uint64
+	dir             string // for data and logs
+	out             string // for the results
+	henge           string
+	before          string
+
 	embedded    bool
 	catalogue   bool
-	void        bool // whether noisy blocks are void
-	seconds     float64
-	warmUp      float64
-	keys        int
-	size        int
-	seed        uint64
-	datasets    []datasetSize // sizes for -growth
-	openLoops   []openLoop    // loads for -latency
-	port        int           // first port for -latency
-	dir         string        // for data and logs
-	out         string        // for the results
-	henge       string
-	before      string
-
-	loadGroups    []string   // the open loops of -catalogue
-	searchSteps   int        // the loads of each search of -catalogue
-	cases         []string   // the loads of -before
-	comparedRates []openLoop // the loads of its case "latency"
+	loadGroups  []string // the open loops of -catalogue
+	searchSteps int      // the loads of each search of -catalogue
 }
 
-// latencyDefaults replace the defaults of other flags when -latency is set. README.md gives the reasons.
-var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "50000", "-rounds", "10", "-warm-up", "0.25"}
-
 func (o *options) defineFlags(flags *flag.FlagSet) {
-	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency, of valid blocks")
-	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
-	flags.BoolVar(&o.void, "void", false, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
-	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
-	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 2 and 4 times each system's capacity instead")
-	flags.BoolVar(&o.putsOnly, "puts-only", false, "leave out the workloads with reads, and failover")
+	flags.IntVar(&o.clients, "clients", 64, "number of concurrent clients of a closed loop")
+	flags.IntVar(&o.rounds, "rounds", 7, "number of rounds, in each of which every cluster has one turn at each load")
+	flags.IntVar(&o.faultRounds, "fault-rounds", 3, "number of rounds of the cases of goodput and failover, which follow the others")
+	flags.Float64Var(&o.seconds, "seconds", 0.5, "duration of a turn")
+	flags.Float64Var(&o.warmUp, "warm-up", 0.25, "seconds of warm-up before each turn")
+	flags.Float64Var(&o.overloadSeconds, "overload", 7, "seconds of overload in a turn of the cases of goodput")
+	flags.IntVar(&o.keys, "keys", 10_000, "number of keys, loaded first and then accessed uniformly")
+	flags.IntVar(&o.size, "size", 1024, "value size in bytes")
+	flags.Uint64Var(&o.seed, "seed", 1, "random seed for the order of turns, and for the keys and values of gets and puts")
+	flags.StringVar(&o.dir, "dir", "", "directory for data and logs (default: a temporary directory, removed at the end)")
+	flags.StringVar(&o.out, "out", "results", "directory for tables and raw results")
+	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
+	flags.StringVar(&o.before, "before", "", "henge binary of another version to compare with, which the control then runs too")
 	flags.BoolVar(&o.embedded, "embedded", false, "measure one embedded node beside bbolt, Badger and Pebble instead, with the defaults "+strings.Join(embeddedDefaults, " "))
 	flags.BoolVar(&o.catalogue, "catalogue", false, "measure Henge with more data than memory instead, with the defaults "+strings.Join(catalogueDefaults, " "))
-	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload")
-	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
-	flags.IntVar(&o.keys, "keys", 100_000, "number of keys, loaded first and then accessed uniformly")
-	flags.IntVar(&o.size, "size", 1024, "value size in bytes")
-	flags.Uint64Var(&o.seed, "seed", 1, "random seed for keys and values")
-	flags.IntVar(&o.port, "port", 23000, "first of 100 loopback ports for -latency")
-	flags.StringVar(&o.dir, "dir", "", "directory for data and logs; -latency reuses the keys that it stored there (default: a temporary directory, removed at the end)")
-	flags.StringVar(&o.out, "out", "results", "directory for tables, charts and raw results")
-	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
-	flags.StringVar(&o.before, "before", "", "compare with this henge binary of another version instead, with the defaults "+strings.Join(comparisonDefaults, " "))
 	flags.IntVar(&o.searchSteps, "steps", 4, "with -catalogue, the number of open loops of each mix in the search for the highest rate")
 }
 
 func parseFlags(args []string) (o options, err error) {
-	var all []string
-	for _, s := range allSystems() {
-		if s.name != hengeBefore && s.name != hengeControl && s.name != floorName {
-			all = append(all, s.name)
-		}
-	}
-
 	flags := flag.NewFlagSet("sidebyside", flag.ContinueOnError)
 	o.defineFlags(flags)
-	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
-	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
-	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency and of -cases latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
+	systemNames := mapSlices(allSystems(), func(s system) string { return s.name })
+	systems := flags.String("systems", "henge,linearizable,etcd,nats-sync", "comma-separated systems: "+strings.Join(systemNames, ", "))
+	cases := flags.String("cases", "latency,plain,swap,update,kill", "comma-separated cases: "+strings.Join(new(benchmark).caseNames(), ", "))
+	rates := flags.String("rates", "put:500:1,get:1500:0.5", "comma-separated loads of the case latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	multiple := flags.Float64("multiple", 5, "with -catalogue and without -keys, the size of a node's data as a multiple of its memory")
 	loadGroups := flags.String("loads", "search,ttl", "comma-separated open loops of -catalogue: the search for the highest rate, and a load in a bucket with a TTL")
-	cases := flags.String("cases", plainCase, "comma-separated cases of -before: plain, small, large, one-client, 512-clients, linearizable, http, embedded and latency")
-	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
-	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -118,14 +97,10 @@ func parseFlags(args []string) (o options, err error) {
 	// Parse again behind the defaults of the chosen mode, because the last value of a flag applies.
 	var defaults []string
 	switch {
-	case *latency:
-		defaults = latencyDefaults
 	case o.embedded:
 		defaults = embeddedDefaults
 	case o.catalogue:
 		defaults = catalogueDefaults
-	case o.before != "":
-		defaults = comparisonDefaults
 	}
 	if err := flags.Parse(slices.Concat(defaults, args)); err != nil {
 		return o, err
@@ -140,75 +115,47 @@ func parseFlags(args []string) (o options, err error) {
 
 	o.loadGroups = strings.Split(*loadGroups, ",")
 	o.cases = strings.Split(*cases, ",")
-	o.systems = strings.Split(*chosen, ",")
-	if o.before != "" {
-		o.systems = append(o.systems, hengeBefore, hengeControl)
-	}
-	for word := range strings.SplitSeq(*clients, ",") {
-		n, err := strconv.Atoi(word)
-		if err != nil {
-			return o, fmt.Errorf("-clients: %w", err)
-		}
-		o.clients = append(o.clients, n)
-	}
-
-	if *growth != "" {
-		o.datasets, err = parseDatasetSizes(*growth, o.size)
-		if err != nil {
-			return o, fmt.Errorf("-growth: %w", err)
-		}
-	}
-	if *latency {
-		o.openLoops, err = parseOpenLoops(*rates, o.seconds)
-	} else if o.before != "" {
-		o.comparedRates, err = parseOpenLoops(*rates, o.seconds)
-	}
+	o.systems = strings.Split(*systems, ",")
+	o.openLoops, err = parseOpenLoops(*rates, o.seconds)
 	if err != nil {
 		return o, fmt.Errorf("-rates: %w", err)
 	}
 	return o, o.validate()
 }
 
-// validate rejects unknown systems and invalid workload settings.
+// validate rejects unknown systems and cases, and invalid workload settings.
 func (o options) validate() error {
-	modes := 0
-	for _, isSet := range []bool{len(o.datasets) > 0, len(o.openLoops) > 0, o.goodput, o.putsOnly, o.embedded, o.catalogue, o.before != ""} {
-		if isSet {
-			modes++
-		}
-	}
-
 	switch {
 	case o.rounds < 1:
 		return fmt.Errorf("-rounds %d: want at least 1", o.rounds)
-	case o.peerRounds < 0 || o.peerRounds > o.rounds:
-		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
-	case modes > 1:
-		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded, -catalogue and -before cannot be combined")
+	case o.faultRounds < 1:
+		return fmt.Errorf("-fault-rounds %d: want at least 1", o.faultRounds)
+	case !(o.overloadSeconds >= 1):
+		return fmt.Errorf("-overload %g: want at least 1, because goodput is sampled once a second", o.overloadSeconds)
+	case o.embedded && o.catalogue, o.before != "" && (o.embedded || o.catalogue):
+		return errors.New("-embedded, -catalogue and -before cannot be combined")
 	}
 	if o.catalogue {
 		if err := o.validateCatalogue(); err != nil {
 			return err
 		}
 	}
-	if o.before != "" {
-		if err := o.validateComparison(); err != nil {
-			return err
-		}
-	}
 
+	if !slices.Contains(o.systems, hengeCommand) && !slices.Contains(o.systems, hengeLinearizable) {
+		return errors.New("-systems needs henge or linearizable")
+	}
 	for _, name := range o.systems {
 		if _, err := findSystem(name); err != nil {
 			return err
 		}
 	}
 	b := benchmark{options: o}
-	for _, n := range o.clients {
-		if err := b.newLoad(puts, n).Validate(); err != nil {
-			return err
+	for _, name := range o.cases {
+		if !slices.Contains(b.caseNames(), name) {
+			return fmt.Errorf("unknown case %q: want one of %s", name, strings.Join(b.caseNames(), ", "))
 		}
 	}
-	return nil
+	return b.newLoad(puts, o.clients).Validate()
 }
 
 func run(ctx context.Context, args []string) (err error) {
@@ -244,53 +191,52 @@ func run(ctx context.Context, args []string) (err error) {
 	if b.catalogue {
 		return b.measureCatalogue(ctx, chosen[0])
 	}
-	if b.before != "" {
-		failed := b.measureComparison(ctx, chosen)
-		return errors.Join(failed, b.writeComparison(chosen))
-	}
-	if len(b.datasets) > 0 {
-		failed := b.measureGrowth(ctx, chosen)
-		return errors.Join(failed, b.writeGrowthResults())
-	}
-	if len(b.openLoops) > 0 {
-		failed := b.measureLatency(ctx, chosen)
-		return errors.Join(failed, b.writeLatencyResults())
-	}
-	failed := b.runRounds(chosen, func(sys system, round int) error { return b.measureSystem(ctx, sys, round) })
+
 	// Write the partial results even after a failure.
-	return errors.Join(failed, b.writeResults())
+	failed := b.measureComparison(ctx, chosen)
+	return errors.Join(failed, b.writeComparison(chosen))
 }
 
-// selectSystems returns the requested systems with their binaries resolved.
+// selectSystems returns a system for each cluster to start. Each of Henge's is followed by the other version, if there is
+// one, and by its control.
 func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, err error) {
+	measured, err := b.findHenge(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("find the binary of Henge: %w", err)
+	}
+	control, err := exec.LookPath(cmp.Or(b.before, measured))
+	if err != nil {
+		return nil, fmt.Errorf("find the binary of the control: %w", err)
+	}
+
 	for _, sys := range allSystems() {
-		if !slices.Contains(b.systems, sys.name) {
-			continue
-		}
-		if b.primaryOnly {
-			sys.accessPaths = sys.accessPaths[:1]
+		add := func(r role, path string) {
+			sys.role = r
+			sys.path = path
+			chosen = append(chosen, sys)
 		}
 
-		sys.path, err = b.findBinary(ctx, sys.name)
-		if err != nil {
-			return nil, fmt.Errorf("find the binary of %s: %w", sys.name, err)
+		switch {
+		case !slices.Contains(b.systems, sys.name):
+		case !sys.isHenge():
+			add(measuredRole, "")
+		default:
+			add(measuredRole, measured)
+			if b.before != "" {
+				add(beforeRole, control)
+			}
+			add(controlRole, control)
 		}
-		chosen = append(chosen, sys)
 	}
 	return chosen, nil
 }
 
-// findBinary returns the path of a system's binary, or "" for a system that runs as a library. Henge is built from
-// source unless -henge is set.
-func (b *benchmark) findBinary(ctx context.Context, name string) (string, error) {
-	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeHTTP: b.henge, hengeBefore: b.before, hengeControl: b.before}[name]
-	switch {
-	case given != "":
-		return exec.LookPath(given)
-	case name == hengeCommand, name == hengeLinearizable, name == hengeHTTP:
-		return b.buildHenge(ctx)
+// findHenge returns the path of the binary to measure, which is built from source unless -henge is set.
+func (b *benchmark) findHenge(ctx context.Context) (string, error) {
+	if b.henge != "" {
+		return exec.LookPath(b.henge)
 	}
-	return "", nil
+	return b.buildHenge(ctx)
 }
 
 // buildHenge builds cmd/henge in the enclosing source tree. Like a release, it uses no cgo, which changes where Pebble

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -20,20 +19,20 @@ type retryingTarget struct {
 	counter atomic.Uint64
 }
 
-// openRetrying opens the system's primary client. One that does not route requests by key is opened once per node, so
+// openRetrying opens the system's client. Only Henge's routes requests by key; the others are opened once per node, so
 // that a retry never goes to the node that has just failed.
 func openRetrying(ctx context.Context, c *cluster) (*retryingTarget, error) {
 	configs := []nodeConfig{c.config}
-	if !c.sys.routesByKey {
-		configs = slices.Repeat(configs, nodes)
-		for i := range configs {
-			configs[i].Ports = slices.Repeat(c.config.Ports[i*portsPerNode:][:portsPerNode], nodes)
+	if !c.sys.isHenge() {
+		configs = nil
+		for i := range nodes {
+			configs = append(configs, c.config.onlyNode(i))
 		}
 	}
 
 	r := &retryingTarget{}
 	for _, config := range configs {
-		t, err := c.sys.accessPaths[0].open(ctx, config)
+		t, err := c.sys.open(ctx, config)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}

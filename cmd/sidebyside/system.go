@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
@@ -17,14 +18,12 @@ type nodeConfig struct {
 	System string `json:"system"`
 	Index  int    `json:"index"`
 	Dir    string `json:"dir"`
-	Ports  []int  `json:"ports"` // portsPerNode ports for each node, including one node that may be added as a replacement
+	Ports  []int  `json:"ports"` // portsPerNode ports for each node
 	Path   string `json:"path"`  // the system's binary; empty for a library
 	// Flags are extra arguments for the binary.
 	Flags []string `json:"flags,omitempty"`
 	// Procs, if set, is the binary's GOMAXPROCS.
 	Procs int `json:"procs,omitempty"`
-	// Dead is the index of the node that was killed. It is set when a fourth node is started to replace that node.
-	Dead int `json:"dead,omitempty"`
 }
 
 func (s nodeConfig) addr(node, port int) string {
@@ -33,13 +32,19 @@ func (s nodeConfig) addr(node, port int) string {
 
 func (s nodeConfig) port(node, port int) int { return s.Ports[node*portsPerNode+port] }
 
-// addrs returns the address of the given port on each of the three original nodes.
+// addrs returns the address of the given port on each node.
 func (s nodeConfig) addrs(port int) []string {
 	var all []string
 	for i := range nodes {
 		all = append(all, s.addr(i, port))
 	}
 	return all
+}
+
+// onlyNode returns a configuration whose clients reach only the given node.
+func (s nodeConfig) onlyNode(node int) nodeConfig {
+	s.Ports = slices.Repeat(s.Ports[node*portsPerNode:][:portsPerNode], nodes)
+	return s
 }
 
 func (s nodeConfig) name(node int) string { return fmt.Sprintf("n%d", node+1) }
@@ -53,26 +58,39 @@ const (
 
 // system is a store under test.
 type system struct {
-	name        string
-	path        string                                            // its binary; set by selectSystems
-	serve       func(s nodeConfig) (stop func() error, err error) // starts a node; called in the node's process
-	ready       func(ctx context.Context, s nodeConfig) error     // readiness conditions beyond a successful put; optional
-	accessPaths []accessPath
-	routesByKey bool // whether the primary client chooses a node for each key
-	// pickVictim selects the node to kill or freeze in the failover measurement: the leader, if there is one. It is nil if the
-	// system takes no part in that measurement.
+	name      string // in -systems
+	title     string // in the results
+	guarantee string // durability and consistency of a successful request
+	path      string // the binary of Henge; set by selectSystems
+	role      role   // set by selectSystems
+
+	serve func(s nodeConfig) (stop func() error, err error) // starts a node; called in the node's process
+	ready func(ctx context.Context, s nodeConfig) error     // readiness conditions beyond a successful put; optional
+	open  func(ctx context.Context, s nodeConfig) (target, error)
+	// pickVictim selects the node to kill or freeze: the leader, if there is one.
 	pickVictim func(ctx context.Context, s nodeConfig) (int, error)
-	growth     *growthHooks // nil if the system does not take part in -growth
 	// embed opens the system inside this process. The systems of -embedded have only this and a name.
 	embed func(ctx context.Context, dir string) (embeddedStore, error)
 }
 
-// accessPath is a way to use a system: a client, protocol and consistency level. Each has its own rows in the results.
-type accessPath struct {
-	name      string
-	guarantee string // durability and consistency of a successful request
-	open      func(ctx context.Context, s nodeConfig) (target, error)
-}
+// role distinguishes the clusters of one system of Henge. It is the suffix of their titles.
+type role string
+
+const (
+	measuredRole role = ""
+	beforeRole   role = ", before" // the binary of -before
+	// controlRole is a second cluster of the binary of -before or, without that flag, of the measured one. Its difference
+	// from the first is the noise of the run.
+	controlRole role = ", control"
+)
+
+// label returns the name of the system's cluster in the results.
+func (s system) label() string { return s.title + string(s.role) }
+
+func (s system) isHenge() bool { return s.name == hengeCommand || s.name == hengeLinearizable }
+
+// isStore is false only for the floor.
+func (s system) isStore() bool { return s.name != floorName }
 
 // target is an open client of a system under test.
 type target interface {
@@ -80,21 +98,9 @@ type target interface {
 	Close() error
 }
 
-// allSystems returns the supported systems in table order.
+// allSystems returns the supported systems.
 func allSystems() []system {
-	return []system{
-		hengeSystem(hengeCommand, hengeTitle), hengeSystem(hengeBefore, beforeTitle), hengeSystem(hengeControl, controlTitle),
-		linearizableSystem(), plainHTTPSystem(), etcdSystem(), natsSystem(false), natsSystem(true), floorSystem(),
-	}
-}
-
-// allAccessPaths returns the access paths (client, protocol and consistency level) of all systems, in the order of the
-// results table.
-func allAccessPaths() (all []accessPath) {
-	for _, s := range allSystems() {
-		all = append(all, s.accessPaths...)
-	}
-	return all
+	return []system{hengeSystem(), linearizableSystem(), etcdSystem(), natsSystem(false), natsSystem(true), floorSystem()}
 }
 
 func findSystem(name string) (system, error) {
