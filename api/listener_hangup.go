@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/hengedb/henge/internal/simnet"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -18,6 +19,10 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 	if tls, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = tls.NetConn()
 	}
+	if simulated, ok := conn.(simnet.ServerConn); ok {
+		return request.WithConnection(ctx, simulated.HasHungUp)
+	}
+
 	l := &hangupDetector{}
 	if socket, ok := conn.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {

@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/hengedb/henge/internal/simnet"
 )
 
 // Connection timeouts.
@@ -22,18 +24,34 @@ const (
 	continueTimeout = time.Second
 )
 
-func newDialer() *net.Dialer { return &net.Dialer{Timeout: dialTimeout, KeepAlive: idleTimeout} }
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// newDialer returns the function that connects to a node, over TCP if simulated is nil.
+func newDialer(simulated *simnet.Network) dialFunc {
+	if simulated == nil {
+		return (&net.Dialer{Timeout: dialTimeout, KeepAlive: idleTimeout}).DialContext
+	}
+	return func(ctx context.Context, _, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		conn, err := simulated.Dial(ctx, addr)
+		if err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err} // as from net.Dialer, it shows that nothing was sent
+		}
+		return conn, nil
+	}
+}
 
 // newHTTPClient returns a default HTTP client, which has no connection limit if maxConns is 0. Its idle pool is as large
 // as a lane, because net/http's default of two idle connections per host would close most of them after every burst.
-func (c *Client) newHTTPClient(maxConns int) *http.Client {
+func (c *Client) newHTTPClient(dial dialFunc, maxConns int) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: newDialer().DialContext,
+			DialContext: dial,
 			DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 				ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 				defer cancel()
-				return c.dialTLS(ctx, newDialer().DialContext, addr)
+				return c.dialTLS(ctx, dial, addr)
 			},
 			MaxConnsPerHost:       maxConns,
 			MaxIdleConnsPerHost:   c.maxRequests,
@@ -69,7 +87,7 @@ func withoutDowngrades(h http.Client) *http.Client {
 
 // dialTLS connects and completes the TLS handshake. Handshake failures are reported as dial errors, because no request
 // has been sent yet.
-func (c *Client) dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr string) (net.Conn, error), addr string) (net.Conn, error) {
+func (c *Client) dialTLS(ctx context.Context, dial dialFunc, addr string) (net.Conn, error) {
 	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
