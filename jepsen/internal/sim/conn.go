@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -20,6 +21,7 @@ type simConn struct {
 	host          *Host
 	cond          *sync.Cond // broadcast after any state change
 	in, out       *connStream
+	isUpgraded    atomic.Bool // this end sends binary calls; see clientConn
 
 	unread        []byte
 	eof           bool  // a FIN was received

@@ -124,11 +124,22 @@ type pendingDial struct {
 	err       error
 	abandoned bool // the context passed to Dial is done
 	finished  bool // the done channel has been closed
+
+	wrapAccepted func(*simConn) net.Conn
 }
 
 // Dial connects to host:port, which takes one round trip. It blocks while either direction of the link is cut or the
 // target machine is off, until ctx is done.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := h.dial(ctx, address, func(c *simConn) net.Conn { return c })
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
+}
+
+// dial is like Dial, but the listener returns the result of wrapAccepted.
+func (h *Host) dial(ctx context.Context, address string, wrapAccepted func(*simConn) net.Conn) (*simConn, error) {
 	name, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
@@ -139,7 +150,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 		n.mu.Unlock()
 		return nil, errHostDead
 	}
-	d := &pendingDial{host: h, to: name, port: port, done: make(chan struct{})}
+	d := &pendingDial{host: h, to: name, port: port, wrapAccepted: wrapAccepted, done: make(chan struct{})}
 	d.id = hashParts(n.seed, hashString(h.name), hashString(name), hashString(port), nowNanos())
 	d.sendSYNLocked(baseLatency)
 	n.mu.Unlock()
@@ -197,7 +208,7 @@ func (d *pendingDial) receiveSYN() {
 		return
 	}
 	dialer, accepted := newConnPair(d.host, to, d.port, d.id)
-	l.backlog = append(l.backlog, accepted)
+	l.backlog = append(l.backlog, backlogEntry{accepted, d.wrapAccepted(accepted)})
 	l.cond.Broadcast()
 	d.sendReplyLocked(dialer, nil)
 }
@@ -268,12 +279,18 @@ type simListener struct {
 	port        string
 	addr        simAddr
 	cond        *sync.Cond
-	backlog     []*simConn
+	backlog     []backlogEntry
 	closed      bool // the listener was closed, by Close or because its process died
 	closeCalled bool
 }
 
 var _ net.Listener = (*simListener)(nil)
+
+// backlogEntry is a connection that has not been accepted yet.
+type backlogEntry struct {
+	*simConn
+	wrapped net.Conn // what Accept returns
+}
 
 // Accept implements net.Listener.
 func (l *simListener) Accept() (net.Conn, error) {
@@ -287,7 +304,7 @@ func (l *simListener) Accept() (net.Conn, error) {
 	}
 	c := l.backlog[0]
 	l.backlog = l.backlog[1:]
-	return c, nil
+	return c.wrapped, nil
 }
 
 // Close implements net.Listener. It resets connections that have not been accepted yet.
@@ -308,7 +325,7 @@ func (l *simListener) closeLocked() {
 	for _, c := range l.backlog {
 		if !c.closed && c.brokenErr == nil {
 			c.closed = true
-			delete(c.host.conns, c)
+			delete(c.host.conns, c.simConn)
 			c.out.sendLocked(streamSegment{reset: true})
 		}
 	}
