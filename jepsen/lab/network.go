@@ -5,6 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/jepsen/internal/sim"
 )
 
@@ -70,6 +72,13 @@ type Host sim.Host
 // target machine is off, until ctx is done.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return (*sim.Host)(h).Dial(ctx, address)
+}
+
+// NewClient returns a Go client that runs on h, and connects to URLs such as [Node.URL]. Like a client in production, it
+// sends small requests as binary calls, which a client with its own HTTP transport never does. o.HTTP must be nil. Close
+// the client before the test ends.
+func (h *Host) NewClient(o client.Options) (*client.Client, error) {
+	return (*sim.Host)(h).NewClient(o, func(wire.Frame) {})
 }
 
 // Listen opens a port. The host part of address must be the name of h.
