@@ -32,8 +32,8 @@ var traitChances = map[string]float64{
 	features.WithStrict: 0.5, features.WithWeakQuorums: 0.25, features.WithCoordinators: 0.25, features.WithReclaimEarly: 0.3, withAllFallbacks: 0.2,
 	withBadMachine: 0.8, features.WithSweeps: 0.8, withLateChange: 0.35, withAutoManage: 0.2,
 	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
-	features.WithPartitionKeys: 0.3,
-	features.WithLinearizable:  0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
+	features.WithPartitionKeys: 0.3, withCustomHTTP: 0.15,
+	features.WithLinearizable: 0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
 	features.WithQuietPeriods: 0.4, features.WithUpgrade: 0.25,
 }
 

@@ -30,7 +30,7 @@ const (
 
 // Calls of all kinds, and many for one linearizable key, meet one lasting fault. The seeds take the faults in turn.
 func TestSimulation_Liveness(t *testing.T) {
-	checkPreset(t, []string{"liveness: judged during faults"}, func(seed uint64) config {
+	checkPreset(t, []string{"liveness: judged during faults", callMultiplexed}, func(seed uint64) config {
 		forced := only("puts")
 		for name := range traitChances {
 			forced[name] = false

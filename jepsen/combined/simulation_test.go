@@ -137,6 +137,9 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	s.DropAt = s.drawDropTime(draw.NewRand(s.Seed, "drop time"))
 	s.CreateAt = s.drawCreationTime(draw.NewRand(s.Seed, "creation time"))
 	s.Inspect = s.inspectNode
+	if !s.Enabled[withCustomHTTP] {
+		s.NewDefaultClient = s.newDefaultClient
+	}
 	s.workload, err = features.New(s.ctx, s.Config, s.cluster, &s.Recorder, log)
 	if err != nil {
 		return nil, err
@@ -194,6 +197,7 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 
 	s.convergedAt = s.Now()
 	s.countQuietPeriods()
+	s.checkBinaryCalls()
 	firstRaised, allRaised := s.levelTransition()
 	s.lab.Sometimes.SawIf(allRaised > firstRaised+time.Second, levelsDiffered)
 	s.workload.Finish()
@@ -286,6 +290,9 @@ func (s *simulation) applyPlan() error {
 		}
 		if err := s.lab.Do(s.stepContext(step), step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
+		}
+		if step.Do == sim.FaultReset { // the proxy does the same to HTTP requests
+			s.cluster.ResetBinaryConns(step.Node)
 		}
 		if step.Do == sim.FaultSplit && !s.Enabled[withFlapping] && step.At <= runLength {
 			// No node has noticed the partition yet, so these puts must find the live nodes within their timeout.

@@ -21,6 +21,14 @@ const (
 	viaPlainHTTP              // one request without a deadline, as curl and older clients send it
 )
 
+const (
+	// DirectClient is the name of the Go client for the sessions without a proxy. The others need a client that sets
+	// Options.HTTP, because the proxy handles only HTTP requests.
+	DirectClient = "direct client"
+	// GotDirectly is the event of a successful get by that client.
+	GotDirectly = "a get succeeded: " + DirectClient
+)
+
 // plainTimeout is when a plain HTTP client abandons a request.
 const plainTimeout = 1500 * time.Millisecond
 
@@ -34,26 +42,45 @@ func (w *Workload) createClients() (err error) {
 
 	w.plainClients = make(map[Node]*client.Client)
 	for _, n := range w.cluster.Nodes() {
-		w.plainClients[n], err = w.newClient(n.Name(), client.Options{URLs: []string{n.URL()}, Pinned: true, Attempts: 1, Timeout: plainTimeout})
+		options := w.clientOptions(n.Name())
+		options.URLs = []string{n.URL()}
+		options.Pinned = true
+		options.Attempts = 1
+		options.Timeout = plainTimeout
+		w.plainClients[n], err = w.newHTTPClient(options)
 		if err != nil {
 			return err
 		}
 	}
 
-	w.goClient, err = w.NewClient("Go client")
+	w.proxiedClient, err = w.newHTTPClient(w.clientOptions("Go client"))
+	if err != nil {
+		return err
+	}
+	w.directClient, err = w.NewClient(DirectClient)
 	return err
 }
 
-// NewClient returns a Go client that knows all nodes. The name selects its random numbers.
+// NewClient returns a Go client that knows all nodes, and has the default transport if the run allows that. The name
+// selects its random numbers.
 func (w *Workload) NewClient(name string) (*client.Client, error) {
-	var options client.Options
+	if w.NewDefaultClient == nil {
+		return w.newHTTPClient(w.clientOptions(name))
+	}
+	return w.NewDefaultClient(name, w.clientOptions(name))
+}
+
+// newHTTPClient returns a client that sends no binary calls, and whose writes can go through the proxy.
+func (w *Workload) newHTTPClient(options client.Options) (*client.Client, error) {
+	options.HTTP = &http.Client{Transport: proxy{w}}
+	return client.New(options)
+}
+
+func (w *Workload) clientOptions(name string) (options client.Options) {
 	for _, n := range w.cluster.Nodes() {
 		options.URLs = append(options.URLs, n.URL())
 	}
-	return w.newClient(name, options)
-}
 
-func (w *Workload) newClient(name string, options client.Options) (*client.Client, error) {
 	var mu sync.Mutex // guards r
 	r := draw.NewRand(w.Seed, name)
 	options.Rand = func() uint64 {
@@ -61,11 +88,10 @@ func (w *Workload) newClient(name string, options client.Options) (*client.Clien
 		defer mu.Unlock()
 		return r.Uint64()
 	}
-	options.HTTP = &http.Client{Transport: proxy{w}}
 	if w.Secret != nil {
 		options.TokenNow = w.adminToken
 	}
-	return client.New(options)
+	return options
 }
 
 // tlsConfig returns nil if the cluster has no secret. An HTTP transport fills in an empty serverName.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/ring"
@@ -52,6 +53,9 @@ type Config struct {
 	CreateAt  time.Duration // likewise for "new bucket"
 
 	Secret *secret.Secret // if set, clients use TLS and an admin token
+
+	// NewDefaultClient returns a Go client with the default transport. If it is nil, all clients set Options.HTTP.
+	NewDefaultClient func(name string, options client.Options) (*client.Client, error)
 
 	// Inspect returns the process of a simulated node and its store. The process is nil if the node is down or remote.
 	Inspect func(Node) (*henge.Node, *storage.Store)

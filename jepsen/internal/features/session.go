@@ -79,15 +79,19 @@ func (c *session) call(send func(Process) error) error {
 
 // callBucket runs a request on the session's bucket, by its route.
 func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
-	switch c.route {
-	case viaGoClient:
-		return send(c.goClient.Bucket(c.bucket))
-	case viaPlainHTTP:
+	switch {
+	case c.usesDirectClient():
+		return send(c.directClient.Bucket(c.bucket))
+	case c.route == viaGoClient:
+		return send(c.proxiedClient.Bucket(c.bucket))
+	case c.route == viaPlainHTTP:
 		return send(c.plainClients[c.node].Bucket(c.bucket))
 	default:
 		return c.call(func(n Process) error { return send(n.Bucket(c.bucket)) })
 	}
 }
+
+func (c *session) usesDirectClient() bool { return c.route == viaGoClient && c.proxy == nil }
 
 // start records the invocation of an operation.
 func (c *session) start(f history.F, key string) *model.Operation {
@@ -232,6 +236,7 @@ func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions
 		return err
 	})
 	c.finish(o, err)
+	c.cluster.SawIf(o.IsOK() && c.usesDirectClient(), GotDirectly)
 
 	hasOnlyFallbacks := value.Answers.Got > 0 && value.Answers.Primary == 0
 	if hasOnlyFallbacks && errors.Is(err, henge.ErrNotFound) && !options.ForUpdate {

@@ -25,11 +25,12 @@ import (
 type Workload struct {
 	Config
 	*model.Recorder
-	cluster      Cluster
-	goClient     *client.Client
-	transport    *http.Transport // of all HTTP clients
-	plainClients map[Node]*client.Client
-	log          *slog.Logger
+	cluster       Cluster
+	directClient  *client.Client
+	proxiedClient *client.Client
+	transport     *http.Transport // of the clients that set Options.HTTP
+	plainClients  map[Node]*client.Client
+	log           *slog.Logger
 
 	ctx                   context.Context // ends with the run
 	load                  context.Context // ends when clients stop sending requests
@@ -157,7 +158,7 @@ func (w *Workload) Close() error {
 		cache.Close()
 	}
 
-	err := w.goClient.Close()
+	err := errors.Join(w.directClient.Close(), w.proxiedClient.Close())
 	for _, c := range w.plainClients {
 		err = errors.Join(err, c.Close())
 	}
