@@ -35,8 +35,8 @@ const (
 // flappingChances favors what causes retries, at the expense of what the allowances excuse and what is slow with many keys.
 var flappingChances = map[string]float64{
 	features.Sequences: 1, features.WithFavorites: 1, features.WithHTTP: 1, features.WithProxy: 0.9, features.Races: 0.6,
-	features.OverlappingWrites: 0.6,
-	features.WithWeakQuorums:   0.5, features.WithStrict: 0.65, withKeyIsolation: 0.65, "reorder": 0.6, "new bucket": 0.6,
+	features.OverlappingWrites: 0.6, features.RenewedUpdates: 0.2,
+	features.WithWeakQuorums: 0.5, features.WithStrict: 0.65, withKeyIsolation: 0.65, "reorder": 0.6, "new bucket": 0.6,
 	"split": 0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
 
 	features.WithTTLs: 0.15, features.WithDefaultTTL: 0, features.WithLinearizable: 0.1, features.WithLargeValues: 0,

@@ -28,6 +28,7 @@ func All() []Feature {
 		{Name: "updates", Chance: 0.5, sweeps: 3, act: update},
 		{Name: UpdatesWithoutMerge, Chance: 0.3, sweeps: 1, act: updateWithoutMerge},
 		{Name: "renewals", Chance: 0.6, sweeps: 2, act: renew},
+		{Name: RenewedUpdates, Chance: 0.4, act: renewDuringUpdates},
 		{Name: Sequences, Chance: 0.3, sweeps: 1, act: runSequence},
 		{Name: OverlappingWrites, Chance: 0.3, act: overlapWrites},
 		{Name: "hot keys", Chance: 0.25, act: crowdKey},

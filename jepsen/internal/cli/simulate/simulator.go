@@ -40,6 +40,7 @@ func Tests() map[string]string {
 		"retries":      "TestSimulation_Retries",           // a preset of combined
 		"duplicates":   "TestSimulation_Duplicates",        // a preset of combined
 		"updates":      "TestSimulation_SharedUpdates",     // a preset of combined
+		"renewals":     "TestSimulation_RenewedUpdates",    // a preset of combined
 		"membership":   "TestSimulation_AutoManage",        // a preset of combined
 		"liveness":     "TestSimulation_Liveness",          // a preset of combined
 		"rollouts":     "TestSimulation_Rollouts",          // a preset of combined
