@@ -96,8 +96,11 @@ func only(names ...string) preset {
 func checkSeed(t *testing.T, seed uint64, forced preset) {
 	t.Helper()
 	c := drawConfig(seed, forced)
-	if forced == nil && hasRollouts(seed) {
+	switch {
+	case forced == nil && hasRollouts(seed):
 		c = drawRolloutConfig(seed)
+	case forced == nil && hasRenewalSplits(seed):
+		c = drawRenewalConfig(seed)
 	}
 	c.plan = capture.PlanOrOverride(t, c.plan)
 
