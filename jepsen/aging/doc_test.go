@@ -8,5 +8,5 @@
 // The quiet test never restarts its cluster, and writes every 30 seconds with the default settings, so that no load ever
 // flushes a memtable.
 //
-// jepsen/README.md has the commands of the long runs.
+// The tests need the build tag long. jepsen/README.md has the commands of the long runs.
 package aging
