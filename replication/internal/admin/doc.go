@@ -43,4 +43,6 @@
 //
 // Client reads and writes are coordinated by package replication, which this package calls through [Options] and
 // [Node].
+//
+// The tests inside the package need the build tag long; those in admin_test do not.
 package admin

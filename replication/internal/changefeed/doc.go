@@ -177,4 +177,6 @@
 // model_test.go checks the claim against a model, with resumed cursors and replaced nodes, and feed_test.go has the
 // ordinary cases. network_partition_test.go, clock_skew_test.go, linearizable_test.go and renewal_test.go test the
 // rules on whole nodes, and expiry_test.go the expiry events.
+//
+// The tests on whole nodes, in package changefeed_test, need the build tag long.
 package changefeed

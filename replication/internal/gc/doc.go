@@ -180,4 +180,6 @@
 // round_test.go, handoff_race_test.go and epoch_checks_test.go check the steps of a round. trim_test.go, contexts_test.go and
 // lifetimes_test.go run trims, folds and expiry on whole nodes, and lifetime_search_test.go in package write checks the
 // decisions of task.go in every short schedule. Package jepsen/aging checks that nothing grows over many rollouts.
+//
+// The tests on whole nodes, in package gc_test, need the build tag long.
 package gc

@@ -55,4 +55,6 @@
 // The key index speeds up bucket listings. It must be rebuilt after the store was used by a release
 // without one, and after its own tables were found corrupt. IndexBuilder checks it at startup and
 // once a minute. While the index is incomplete, listings scan all objects.
+//
+// The tests on whole nodes, in package repair_test, need the build tag long.
 package repair

@@ -16,4 +16,6 @@
 //
 // get_test.go tests quorum reads on whole nodes, repair_test.go read repair, lease_test.go reads under a lease, and
 // get_batch_test.go the messages and reads that gets share.
+//
+// The tests inside the package need the build tag long; those in read_test do not.
 package read

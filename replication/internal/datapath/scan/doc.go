@@ -98,4 +98,6 @@
 // votes_test.go those of linearizable buckets. query_test.go, query_filter_test.go, query_faults_test.go and
 // array_range_test.go test queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and
 // index_model_test.go. silent_replica_test.go tests that a page does not wait for a node that it no longer needs.
+//
+// The tests inside the package need the build tag long; those in scan_test do not.
 package scan

@@ -1,3 +1,5 @@
+//go:build long
+
 package updatequeue
 
 // SetMaxBytes changes the limit that New was given.

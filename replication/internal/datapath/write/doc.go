@@ -176,4 +176,6 @@
 //   - Updates that cannot merge: one_winner_test.go, and TestSearch_Winners in winner_search_test.go.
 //   - Contended keys: contention_test.go, register_pacing_test.go and turns_test.go.
 //   - Units: unit_test.go, unit_acks_test.go, unit_create_test.go and unit_queue_test.go.
+//
+// The searches and the other tests inside the package need the build tag long; those in write_test do not.
 package write

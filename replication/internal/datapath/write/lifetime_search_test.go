@@ -1,3 +1,5 @@
+//go:build long
+
 package write
 
 import (
@@ -29,7 +31,7 @@ import (
 // A lifetimeScope bounds the histories of one search. Repairs are unlimited.
 type lifetimeScope struct {
 	name          string
-	isQuick       bool // it runs at the default level too
+	isQuick       bool // it runs without HENGE_SEARCH too
 	growsWhenFull bool // it has one more write at the full level
 
 	bucket      ring.Bucket

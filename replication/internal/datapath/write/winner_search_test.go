@@ -1,3 +1,5 @@
+//go:build long
+
 package write
 
 import (
@@ -53,7 +55,7 @@ var (
 // A winnerScope bounds the histories of one search.
 type winnerScope struct {
 	name    string
-	isQuick bool // it runs at the default level too
+	isQuick bool // it runs without HENGE_SEARCH too
 	kinds   []*winnerKind
 
 	attempts   int8
