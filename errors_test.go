@@ -84,6 +84,7 @@ func TestErrors_UseCallersTerms(t *testing.T) {
 
 // A node or a client that is given another of a running node's addresses says which kind it needs.
 func TestErrors_WrongKindOfAddress(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const anyPort = "127.0.0.1:0"
 	seed := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 16, HTTP: anyPort, RPC: anyPort, Gossip: anyPort}))(t)
 	defer func() { must.Do(t, seed.Close()) }()

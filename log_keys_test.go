@@ -73,6 +73,7 @@ func requestThroughEachNode(t *testing.T, key string, o henge.Options) (*telemet
 
 // By default, logs and spans show the hash that Explain reports, and never the key. LogKeys restores the key.
 func TestLogKeys_HashedByDefault(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const key = "session-5f1c"
 	for _, logKeys := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -183,6 +183,7 @@ func TestStartup_ReadyOnceQuorumReachable(t *testing.T) {
 
 // A node that starts alone, for example after a power failure, becomes ready after startupTimeout.
 func TestStartup_AloneReadyAfterTimeout(t *testing.T) {
+	must.SkipUnlessLong(t)
 	nodetest.RunWithEnv(t, 3, slowStart(0, time.Hour, time.Hour), func(t *testing.T, c *nodetest.Cluster) {
 		first := c.Nodes[0]
 		time.Sleep(replication.StartupTimeout - time.Second)

@@ -127,6 +127,7 @@ func TestAdmission_FailuresAreNoProgress(t *testing.T) {
 
 // In an outage, a bulk job fails within ten seconds and the timeout of its last calls.
 func TestAdmission_OutageFailsUntimedCalls(t *testing.T) {
+	must.SkipUnlessLong(t)
 	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
 		n := c.Nodes[0]
 		c.Disconnect(n, c.Nodes[1:]...)

@@ -19,6 +19,7 @@ import (
 
 // No component refers to the Coordinator, so the compiler enforces which components can call which.
 func TestCoordinator_ComponentsDoNotReferToIt(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const limit = 60 // including the methods of embedded fields
 	files := token.NewFileSet()
 	source, exports := parsePackage(t, files)

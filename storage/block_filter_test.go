@@ -85,6 +85,7 @@ func getAbsentKeys(t *testing.T, s *Store) {
 
 // A read that does not want a large value reads at most twice the bytes that it does if those values are small.
 func TestBlockFilter_ReadsSkipLargeValues(t *testing.T) {
+	must.SkipUnlessLong(t)
 	list := func(r KeyRange, bucket string, want int) func(*testing.T, *Store) {
 		return func(t *testing.T, s *Store) {
 			if keys, _, err := s.Index.Range(t.Context(), bucket, r, 2*smallKeys); err != nil || len(keys) != want {

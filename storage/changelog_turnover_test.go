@@ -24,6 +24,7 @@ type clockErrors struct {
 // Whichever clock is wrong, the start of each log survives a restart, and a reader can continue from there. An earlier start
 // would hide a gap from the reader, and one that the store's clock has not reached would reset it again and again.
 func TestTurnover_LogStartSurvivesWrongClocks(t *testing.T) {
+	must.SkipUnlessLong(t)
 	offsets := []time.Duration{-time.Hour, 0, time.Hour}
 	for _, lateRecord := range offsets {
 		for _, turnover := range offsets {

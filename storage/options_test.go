@@ -21,6 +21,7 @@ import (
 
 // Memtables follow the cache size, and differ between stores so that replicas flush at different times.
 func TestOptions_DefaultMemTable(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for cache, largest := range map[int64]int64{1: 256 << 10, 16 << 20: 4 << 20, 32 << 20: 8 << 20, 96 << 20: 16 << 20, 512 << 20: 64 << 20, 2 << 30: 128 << 20} {
 		sizes := map[int64]bool{}
 		for seed := range uint64(20) {

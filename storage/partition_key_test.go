@@ -116,6 +116,7 @@ func TestPartitionKey_SharedLockHoldsBackFeed(t *testing.T) {
 
 // Neither scan after a crash holds more than maxStepBytes of cache entries for a partition key.
 func TestPartitionKey_WarmingIsBounded(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const keyBytes = 1000
 	keys := make([]Key, maxStepBytes/keyBytes+100)
 	options := Options{CacheBytes: 32 << 20}

@@ -31,6 +31,7 @@ func openShortOfSpace(t *testing.T, fs vfs.FS) *Store {
 
 // A partition that is larger than the free space is compacted in several steps, which lose no data.
 func TestReclaim_LargePartitionTakesSteps(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const last = testPartitions - 1
 	fs := newFaultyFS(vfs.NewMem())
 	s, value := openShortOfSpace(t, fs), make([]byte, 32<<10)

@@ -12,6 +12,7 @@ import (
 // The items of a batch are dated by its arrival, so consecutive batches can exceed the history of a linearizable key. The
 // node rejects the excess as overload, and the client sends that again with a new date.
 func TestBatch_OverflowsLinearizableHistory(t *testing.T) {
+	must.SkipUnlessLong(t)
 	inBubble(func(t *testing.T) {
 		node := openNode(t)
 		must.Get(node.CreateBucket(t.Context(), "b", henge.BucketChange{Linearizable: new(true)}))(t)

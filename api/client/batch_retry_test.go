@@ -87,6 +87,7 @@ func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
 
 // When the client sheds the first request of a batch, it does not send the later items of the same key.
 func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
+	must.SkipUnlessLong(t)
 	// The node must serve a full send window within the timeout of an attempt. Otherwise the client sends only retries,
 	// which it never sheds.
 	const serviceTime = 50 * time.Millisecond

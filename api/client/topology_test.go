@@ -115,6 +115,7 @@ func (l *listingRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // Scans and queries within a partition key go to its replica, and the others to all nodes in turn.
 func TestTopology_RoutesPartitionQueries(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const bucket = "orders~customer"
 	nodes := openThreeNodes(t)
 	must.Get(nodes[0].CreateBucket(t.Context(), bucket, henge.BucketChange{}))(t)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/internal/inbound"
+	"github.com/hengedb/henge/internal/testutil/must"
 )
 
 // transcript records the requests that the handler saw on a connection, and the bytes that the client received.
@@ -318,6 +319,7 @@ func TestLane_CanceledOnHangup(t *testing.T) {
 
 // Shutdown closes idle connections immediately, and waits for the response on a busy one.
 func TestShutdown_FinishesRequestsInFlight(t *testing.T) {
+	must.SkipUnlessLong(t)
 	at, on := make(chan struct{}), make(chan struct{})
 	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		close(at)

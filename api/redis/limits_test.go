@@ -69,6 +69,7 @@ func TestMultiKey_Limits(t *testing.T) {
 
 // Commands whose replies do not contain the values can together read more than fits into the memory for responses.
 func TestMultiKey_LargeValuesNotRetained(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const count, size = 40, 256 << 10
 	n := openSecured(t, henge.Options{MaxBodies: count * size / 2})
 	n.request("PUT", "/v1/cluster/settings", `{"max_value_bytes":1000000,"timeout_ms":60000}`)

@@ -25,6 +25,7 @@ func (s testShell) openUsers() kv.Unique[uniqueUser] {
 
 // However a record comes back without its claim, no other record gets its address, although nobody calls RepairAll.
 func TestUnique_AfterImportOrRestore(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const email = "alice@example.com"
 	importAlice := func(s testShell) {
 		s.runStdin(exit.OK, "id,email\nalice,"+email+"\n", "import", "--bucket", "users", "--key", "id")

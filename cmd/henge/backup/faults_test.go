@@ -199,6 +199,7 @@ func (s shop) keyWithout(nodes ...string) string {
 // A backup that cannot reach an acknowledged write exits with 8, and is a restore point for the others. Once the fault has
 // ended, the next backup succeeds and has the write.
 func TestCreate_DoubtfulWithoutAcknowledgedWrite(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const reader = "n3"
 	for name, tc := range map[string]struct {
 		nodes    int

@@ -73,6 +73,7 @@ func TestIndex_RebalanceWithIngestion(t *testing.T) {
 
 // A forced layout rebuilds the index, also on the nodes that return, and an earlier cursor resumes.
 func TestIndex_ForcedLayout(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		ctx, n := t.Context(), c.nodes[0]
 		keys := storeIndexedOrders(t, n)

@@ -17,6 +17,7 @@ import (
 // A node with Init and an empty disk joins the cluster of its seeds, and bootstraps one only if none responds. The test
 // uses real gossip, whose first contact comes after the node's first chance to bootstrap.
 func TestBootstrap_InitTriesSeedsFirst(t *testing.T) {
+	must.SkipUnlessLong(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	open := func(seeds ...string) (node *henge.Node, cluster string) {

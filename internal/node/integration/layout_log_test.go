@@ -40,6 +40,7 @@ func (l *lineLog) take() []string {
 
 // At level Info, a layout change writes only a few lines on each member, which name the nodes that have come or gone.
 func TestLayoutLog_NamesMembers(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const maxLines = 15
 	synctest.Test(t, func(t *testing.T) {
 		memory := henge.NewMemory(3)

@@ -203,6 +203,7 @@ func fillBucket(t *testing.T, b *henge.Bucket, o henge.WriteOptions) int {
 
 // Expired values stop counting even if their space cannot be reclaimed: they are small, documents, or on a lone replica.
 func TestQuota_ExpiredValuesDoNotCount(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for _, nodes := range []int{1, 3} {
 		withCluster(t, nodes, func(t *testing.T, c *testCluster) {
 			time.Sleep(time.Minute) // the cluster reaches the format level for quotas

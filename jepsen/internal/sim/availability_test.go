@@ -88,6 +88,7 @@ func TestRequest_SucceedsAfterIdleHour(t *testing.T) {
 // Every request succeeds while a node's links are as slow as the timeout allows, from the moment at which they slow
 // down. Only longer delays and packet loss suspend the check.
 func TestSlowLinks_AvailabilityIsChecked(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const begins, ends = settleTime + time.Second, settleTime + 11*time.Second
 	for name, c := range map[string]struct {
 		delay    time.Duration
@@ -383,6 +384,7 @@ func TestSlowLinks_AllRoutesLengthen(t *testing.T) {
 
 // The links of a key's coordinator lose a quarter of their packets. First attempts mostly still go there, but retries do not.
 func TestRetry_AvoidsLossyCoordinator(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const puts, delay = 100, 25 * time.Millisecond
 	withLab(t, Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *Lab) {
 		replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), "default", "k"))(t).Preference

@@ -64,6 +64,7 @@ func TestLayoutChange_WaitsForMajority(t *testing.T) {
 
 // When partitions are copied to a new member, a consumer that is up to date does not receive their keys again.
 func TestChangeFeed_NoReplayAfterRebalance(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withLab(t, Options{Nodes: 3, Spares: 1, Seed: 6}, func(t *testing.T, l *Lab) {
 		ctx, on := t.Context(), true
 		n1 := l.Node("n1").Process()

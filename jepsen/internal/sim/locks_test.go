@@ -47,6 +47,7 @@ func (c *lockClient) Put(ctx context.Context, key string, value []byte, o henge.
 
 // Each node fails in turn, and so at some point the lock's coordinator does. The holder keeps its lease throughout.
 func TestLock_SurvivesCoordinatorFailure(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withLab(t, Options{Seed: 1}, func(t *testing.T, l *Lab) {
 		lease := must.Get(kv.Lock(t.Context(), &lockClient{lab: l}, "job", kv.LockOptions{TTL: lockTTL}))(t)
 		for _, fault := range []Kind{FaultKill, FaultPower} {

@@ -12,6 +12,7 @@ import (
 // Each restart of a coordinator adds an entry to a counter. Once the replicas agree, the entries of past incarnations
 // are compacted into one, and a context from before the compaction can still delete the key.
 func TestMerge_CounterCompactedAfterRestarts(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withLab(t, Options{Nodes: 3, Seed: 11, GC: FastGC()}, func(t *testing.T, l *Lab) {
 		ctx := t.Context()
 		carts := func(i int) *henge.Bucket { return l.Nodes()[i%3].Process().Bucket("carts") }

@@ -94,6 +94,7 @@ func TestSplit_FirstWriteSucceedsDuringRebalance(t *testing.T) {
 
 // Unresponsive nodes that gossip still lists must not use up a read's limit on fallbacks.
 func TestSplit_ReadFindsLastFallback(t *testing.T) {
+	must.SkipUnlessLong(t)
 	afterSplit(t, func(*Lab) { time.Sleep(3 * time.Second) }, func(t *testing.T, l *Lab, key string) {
 		value, err := l.Node("n1").Process().Bucket("default").Get(t.Context(), key, henge.ReadOptions{})
 

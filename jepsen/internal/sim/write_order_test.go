@@ -174,6 +174,7 @@ func isLWW(bucket string) bool { return bucket == ring.PolicyLWW }
 // Without faults, only a client's last put survives, under every conflict policy, through any nodes, and with 100 ms of
 // clock skew.
 func TestSequentialPuts_OnlyLastSurvives(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	seeds.Over(t, 2*time.Second, 2, func(t *testing.T, seed uint64) {
 		if r := checker.Ordered(runSequentialWrites(t, seed, 3+2*int(seed%2), 30, []string{"none"}), isLWW, false); r.Valid != checker.Valid {
@@ -185,6 +186,7 @@ func TestSequentialPuts_OnlyLastSurvives(t *testing.T) {
 // The last put is not lost if the key's coordinator crashes, is partitioned or recovers between two puts. In rare cases
 // an earlier put survives as a sibling, or wins in a last-write-wins bucket.
 func TestSequentialPuts_CoordinatorFailover(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	stats := map[string]int{}
 	seeds.Over(t, 2*time.Second, 2, func(t *testing.T, seed uint64) {

@@ -123,6 +123,7 @@ func (env *testEnv) syncAllKeys() {
 
 // A sync handles more keys and bytes than fit in one page, including large objects.
 func TestSync_SpansMultiplePages(t *testing.T) {
+	must.SkipUnlessLong(t)
 	runTest(t, 2, func(t *testing.T, env *testEnv) {
 		large := string(make([]byte, streaming.MaxPageBytes/3))
 		p := key(0).Position().Partition(testPartitions)

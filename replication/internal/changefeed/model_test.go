@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -298,6 +299,7 @@ func TestModel_ResumeAtAnyNode(t *testing.T) {
 // No write is missed while live and dead nodes are replaced, although new nodes log their copies under the original
 // write time.
 func TestModel_NodeReplacement(t *testing.T) {
+	must.SkipUnlessLong(t)
 	replaced := 0
 	for seed := range uint64(modelSeeds) {
 		m := newModel(seed)

@@ -79,6 +79,7 @@ const oneIncrement = `{"inc":{"n":1}}`
 // An increment stores and replicates its whole document. However many fields have been replaced, the history and the runs add
 // at most a quarter to that.
 func TestIncrement_Bytes(t *testing.T) {
+	skipUnlessLong(t)
 	for _, u := range usages {
 		d := newUsedDocument(t, u)
 		for increments := 1; increments <= maxOps+1; increments++ {

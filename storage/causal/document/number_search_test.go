@@ -120,6 +120,7 @@ func describeSteps(history []numberState) string {
 
 // A put with a context sets a number if and only if it differs from the one that its client has read, or else is rejected.
 func TestSearch_PutsOfNumbers(t *testing.T) {
+	skipUnlessLong(t)
 	depth := 4
 	if statespace.Depth() != statespace.Quick {
 		depth = 5
@@ -255,6 +256,7 @@ func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int,
 
 // The same holds if both sides of a network partition have written the number, and the client has read only some of their resets.
 func TestSearch_PutsOfNumbersAfterPartition(t *testing.T) {
+	skipUnlessLong(t)
 	depth := 3
 	if statespace.Depth() != statespace.Quick {
 		depth = 4

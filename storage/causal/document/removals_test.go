@@ -57,6 +57,7 @@ func entriesAfter(t *testing.T, u *Update, o, read *causal.Object) (entries []st
 // every document of three concurrent entries, every subset that the client has read, and every part of that which its context
 // lists.
 func TestSearch_MissedRemovals(t *testing.T) {
+	skipUnlessLong(t)
 	writes := []string{
 		`{"set":{"f":"a"}}`, `{"set":{"f":[1,2]}}`, `{"set":{"f":{}}}`, `{"set":{"f/a":1}}`, `{"set":{"f/b":1}}`, `{"add":{"f":[1]}}`,
 		`{"inc":{"f":1}}`, `{"set":{"x":1}}`, `{"set":{"f":null}}`,

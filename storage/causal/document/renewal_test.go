@@ -170,6 +170,7 @@ func TestRenewal_ChangesNoContents(t *testing.T) {
 }
 
 func TestRenewal_AcrossPartition(t *testing.T) {
+	skipUnlessLong(t)
 	for name, test := range map[string]func(c *testCluster, kind string){
 		"increments count once": func(c *testCluster, kind string) {
 			for range 1000 {

@@ -99,6 +99,7 @@ func (n *shownValueSearch) checkValues(s snapshot, read *heldRead, shown string,
 // A put with a context sets a field if and only if it differs from what its client was shown. It may be rejected only if a part
 // of that has expired since, or the field had values that do not merge.
 func TestSearch_PutsOfHiddenAndExpiredValues(t *testing.T) {
+	skipUnlessLong(t)
 	n := &shownValueSearch{numberSearch{t: t}}
 	empty := snapshot{actor: 1}.mustWrite(t, `{"set":{"o/k":0}}`)
 	for _, first := range concurrentWrites {

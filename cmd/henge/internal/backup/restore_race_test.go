@@ -31,6 +31,7 @@ func (k racingKeys) Batch(ctx context.Context, items []request.Item, o request.B
 // An application writes keys of the batches that are in flight, and a node stops halfway. The restore keeps every put and
 // every successful put-if-absent, fills in the other keys, and changes nothing if it is run again.
 func TestRestore_RacesWithApplication(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const keys = 120
 	for name, settings := range map[string]wire.BucketChange{
 		"siblings":     {},

@@ -12,6 +12,7 @@ import (
 
 // A put or delete with a causal context fails if, and only if, it would undo a put or delete that has followed its read.
 func TestLinearizable_OldContext(t *testing.T) {
+	must.SkipUnlessLong(t)
 	type step func(t *testing.T, c *nodetest.Cluster)
 	key := nodetest.RegisterKey
 	put := func(value string, ttl time.Duration) step {

@@ -332,6 +332,7 @@ func TestLostWrite_PutKeepsUnchangedField(t *testing.T) {
 // not rely on that entry, even if the removal's first version is older than the horizon of its pin. Here the put also knows
 // that a primary is down; TestMutation_PutKeepsEntryNewerThanPin shows that the pin alone suffices.
 func TestLostWrite_PutKeepsEntryNewerThanPin(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, tc := range map[string]struct {
 		write, removal, put string
 		pause               time.Duration

@@ -131,6 +131,7 @@ func TestUpdate_RenewalBetweenPhases(t *testing.T) {
 // A primary and a fallback acknowledge a renewal, while the other primaries accept an update. The new value has the renewed
 // expiry once the network has healed, whichever of the two reaches a replica first, and keeps its bytes.
 func TestUpdate_RenewalAcrossPartition(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, tc := range renewalCases {
 		t.Run(name, func(t *testing.T) {
 			nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
