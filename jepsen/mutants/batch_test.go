@@ -33,6 +33,7 @@ type batch struct {
 	overlay    string
 	included   map[string]bool // by mutant name
 	builds     sync.Map        // package -> func() (binary string, err error)
+	controls   sync.Map        // testRun as text -> func() error
 }
 
 func newBatch(root, work string, rows []Mutant) (*batch, error) {
@@ -151,27 +152,43 @@ func (b *batch) binary(ctx context.Context, pkg string) (string, error) {
 	return build.(func() (string, error))() //nolint:errcheck // the only type that is stored
 }
 
-// try is like Mutant.Try.
+// try runs the catcher of m, with work as a scratch directory. It returns nil if the catcher fails with the mutant and passes
+// without it, and otherwise an error that wraps ErrText, ErrBuild, ErrSurvived, ErrMissed or ErrControl.
 func (b *batch) try(ctx context.Context, m Mutant, work string) error {
-	if !b.included[m.Name] {
-		return m.Try(ctx, b.root, work)
+	var binary string
+	var err error
+	if b.included[m.Name] {
+		binary, err = b.binary(ctx, m.Package)
+	} else {
+		binary, err = m.build(ctx, b.root, work)
 	}
-	binary, err := b.binary(ctx, m.Package)
 	if err != nil {
 		return err
 	}
-	m.Env = append(slices.Clip(m.Env), envActiveMutant+"="+m.Name)
-	return m.runCatcher(ctx, b.root, work, binary)
+
+	for _, attempt := range m.attempts() {
+		err = m.judge(attempt.run(ctx, b.root, work, binary, m.Name))
+		if err == nil {
+			return b.control(ctx, attempt)
+		}
+	}
+	return err
 }
 
-// check is like Control.Check. It runs the batch's binary with no mutant active, which also shows that the added
-// branches alone fail no catcher.
-func (b *batch) check(ctx context.Context, c Control, work string) error {
-	binary, err := b.binary(ctx, c.Package)
-	if err != nil {
-		return err
-	}
-	return c.run(ctx, b.root, work, binary)
+// control repeats a catcher's run with no mutant active, once for all the mutants that it has caught. The test levels do not
+// replace that: here the test runs in a scratch directory, and in a binary with the added branches.
+func (b *batch) control(ctx context.Context, r testRun) error {
+	check, _ := b.controls.LoadOrStore(fmt.Sprint(r), sync.OnceValue(func() error {
+		binary, err := b.binary(ctx, r.pkg)
+		if err != nil {
+			return err
+		}
+		if output, err := r.run(ctx, b.root, b.work, binary, ""); err != nil {
+			return fmt.Errorf("%s in %s %w: %w\n%s", r.test, r.pkg, ErrControl, err, output)
+		}
+		return nil
+	}))
+	return check.(func() error)() //nolint:errcheck // the only type that is stored
 }
 
 // Mutants of one function share a binary without affecting each other or the control run.
@@ -191,7 +208,6 @@ func TestBatch_ActivatesOneMutant(t *testing.T) {
 		t.Errorf("the batch includes %v, want all but the mutant of the signature", b.included)
 	}
 
-	must.Do(t, b.check(t.Context(), Controls(rows)[0], t.TempDir()))
 	for _, m := range rows[:3] {
 		must.Do(t, b.try(t.Context(), m, t.TempDir()))
 	}

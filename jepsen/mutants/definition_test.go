@@ -35,6 +35,7 @@ var (
 	ErrBuild    = errors.New("does not compile")
 	ErrSurvived = errors.New("survived")
 	ErrMissed   = errors.New("catcher failed, but not with the expected output")
+	ErrControl  = errors.New("fails without a mutant")
 )
 
 func (m Mutant) expectedOutput() string {

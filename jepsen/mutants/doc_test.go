@@ -27,6 +27,9 @@
 //     "lost: invalid". A panic or a timeout does not count.
 //   - The catcher passes without the mutant.
 //
+// A catcher runs at the default test level first, and at the full level only if it does not catch the mutant there, or
+// if its row sets variables. The control run without the mutant is at the level that has caught it.
+//
 // # Running
 //
 //	go test ./jepsen/mutants                        check that all mutants apply
@@ -37,6 +40,9 @@
 // CI runs HENGE_MUTANTS=rotate: six mutants, chosen by a hash of the Go sources, two of which need a simulation. It
 // prints the rotate:N that selects them again. Mutants whose catcher has random input or racing goroutines are left to
 // ".ci/run release", which runs all. So are those that need the combined simulation, whose control run takes minutes.
+//
+// If HENGE_MUTANT_RECORDS names a directory, as it does in CI, each caught mutant is recorded there. It is not tried again
+// until its row, or a file of its catcher's test binary or testdata changes.
 //
 // TestMutants_FoundBySimulation runs the selected mutants against HENGE_MUTANT_SEEDS seeds of the combined simulation
 // instead of their catchers, or of the preset that HENGE_MUTANT_TEST names.

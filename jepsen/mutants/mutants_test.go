@@ -100,47 +100,40 @@ func TestMutants_AreCaught(t *testing.T) {
 	if len(rows) == 0 {
 		t.Fatal("HENGE_MUTANTS matches no mutant")
 	}
+
+	// The batch has the recorded mutants too, so that an interrupted run finds its packages in the build cache.
 	batch := must.Get(newBatch(root, t.TempDir(), rows))(t)
+	records := loadRecords(t, root, os.Getenv("HENGE_MUTANT_RECORDS"), rows)
+	due := slices.DeleteFunc(slices.Clone(rows), records.has)
 
 	slots := make(chan struct{}, maxParallel)
-	inSlot := func(t *testing.T, name string, f func(t *testing.T)) {
-		t.Helper()
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			f(t)
-		})
-	}
 	var mu sync.Mutex
 	results := make(map[string]string)
 	t.Run("rows", func(t *testing.T) {
-		var controls []Control
-		if os.Getenv("HENGE_MUTANTS") != "" { // otherwise go test ./... serves as the control run
-			controls = Controls(rows)
-		}
-		for _, c := range controls {
-			inSlot(t, "control of "+c.Package+" "+strings.Join(c.Env, " "), func(t *testing.T) {
-				if err := batch.check(t.Context(), c, t.TempDir()); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		for _, m := range rows {
-			inSlot(t, m.Name, func(t *testing.T) {
+		for _, m := range due {
+			t.Run(m.Name, func(t *testing.T) {
+				t.Parallel()
+				slots <- struct{}{}
+				defer func() { <-slots }()
+
 				began, by := time.Now(), strings.TrimSpace(m.Run+" "+m.Want)
 				if err := batch.try(t.Context(), m, t.TempDir()); err != nil {
 					by = "NOT CAUGHT"
 					t.Error(err)
 				}
+
 				mu.Lock()
 				defer mu.Unlock()
-				t.Logf("%d of %d mutants: %s", len(results)+1, len(rows), by) // progress, since a full run is slow
+				if !t.Failed() {
+					records.add(t, m)
+				}
+				t.Logf("%d of %d mutants: %s", len(results)+1, len(due), by) // progress, since a full run is slow
 				results[m.Name] = fmt.Sprintf("%s\t%s\t%.1f s", m.Package, by, time.Since(began).Seconds())
 			})
 		}
 	})
-	t.Logf("%d of %d mutants were run (HENGE_MUTANTS=all runs all of them)\n%s", len(rows), len(every), formatResults(rows, results))
+	t.Logf("%d of %d mutants were run, and %d had been caught with the same inputs (HENGE_MUTANTS=all selects all of them)\n%s",
+		len(due), len(every), len(rows)-len(due), formatResults(due, results))
 }
 
 func formatResults(rows []Mutant, results map[string]string) string {

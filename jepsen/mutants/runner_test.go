@@ -3,6 +3,7 @@ package mutants
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,29 +17,35 @@ import (
 // of the combined simulation take up to eight minutes on two busy cores.
 const catcherTimeout = 15 * time.Minute
 
-// Try builds the mutant in an empty scratch directory and runs the test that should catch it. It returns nil if the
-// mutant was caught, and otherwise an error that wraps ErrText, ErrBuild, ErrSurvived or ErrMissed. An ErrMissed error
-// includes the test's output.
-func (m Mutant) Try(ctx context.Context, root, work string) error {
+// fullLevel is the variable that selects the full test level.
+const fullLevel = "HENGE_LONG=1"
+
+// build builds the catcher's test binary with this mutant alone, in an empty scratch directory. The error wraps ErrText or
+// ErrBuild.
+func (m Mutant) build(ctx context.Context, root, work string) (binary string, err error) {
 	source, err := m.Source(root)
 	if err != nil {
-		return err
+		return "", err
 	}
 	overlay, err := writeOverlay(root, work, map[string][]byte{m.File: source})
 	if err != nil {
-		return err
+		return "", err
 	}
-
-	binary, err := buildTests(ctx, root, work, m.Package, "-overlay="+overlay)
-	if err != nil {
-		return err
-	}
-	return m.runCatcher(ctx, root, work, binary)
+	return buildTests(ctx, root, work, m.Package, "-overlay="+overlay)
 }
 
-// runCatcher runs the catcher in a test binary that contains the mutant. It returns nil, ErrSurvived or ErrMissed.
-func (m Mutant) runCatcher(ctx context.Context, root, work, binary string) error {
-	output, err := runTests(ctx, root, work, binary, m.Package, m.Run, m.Env)
+// attempts returns the runs of the catcher, of which one must fail. The default level comes first, because it is much
+// quicker and catches most mutants. A row with variables has chosen its seeds for the full level.
+func (m Mutant) attempts() []testRun {
+	full := testRun{pkg: m.Package, test: m.Run, env: append([]string{fullLevel}, m.Env...)}
+	if len(m.Env) > 0 {
+		return []testRun{full}
+	}
+	return []testRun{{pkg: m.Package, test: m.Run}, full}
+}
+
+// judge returns nil if the result of the catcher shows that it has caught the mutant, and otherwise ErrSurvived or ErrMissed.
+func (m Mutant) judge(output string, err error) error {
 	crashed := strings.Contains(output, "\npanic: ") || strings.Contains(output, "\nfatal error: ")
 	switch {
 	case err == nil:
@@ -81,14 +88,23 @@ func buildTests(ctx context.Context, root, work, pkg string, flags ...string) (b
 	return binary, nil
 }
 
-// runTests runs the named tests in a directory with a copy of their testdata. It returns their combined output, and an
-// error if they failed. Regression seeds are not copied, because a mutant specifies the seeds that it needs.
-func runTests(ctx context.Context, root, work, binary, pkg, tests string, env []string) (output string, err error) {
-	runDir := filepath.Join(work, "run")
-	if err := os.Mkdir(runDir, 0o700); err != nil {
+// testRun is a test and the variables that it runs with.
+type testRun struct {
+	pkg, test string
+	env       []string
+}
+
+// run runs the test in a new directory below work, with a copy of its testdata, and with the named mutant of a batch or
+// none. It returns the output, and an error unless the test has passed. Regression seeds are not copied, because a mutant
+// specifies the seeds that it needs.
+func (r testRun) run(ctx context.Context, root, work, binary, activeMutant string) (output string, err error) {
+	runDir, err := os.MkdirTemp(work, "run")
+	if err != nil {
 		return "", err
 	}
-	testdata := filepath.Join(root, filepath.FromSlash(pkg), "testdata")
+	defer func() { err = errors.Join(err, os.RemoveAll(runDir)) }()
+
+	testdata := filepath.Join(root, filepath.FromSlash(r.pkg), "testdata")
 	if _, err := os.Stat(testdata); err == nil {
 		if err := os.CopyFS(filepath.Join(runDir, "testdata"), os.DirFS(testdata)); err != nil {
 			return "", err
@@ -99,62 +115,15 @@ func runTests(ctx context.Context, root, work, binary, pkg, tests string, env []
 	}
 
 	// A caught mutant needs neither the smallest failing input nor evidence that outlives the scratch directory.
-	defaults := []string{"HENGE_LONG=1", "RAPID_SHRINKTIME=1ms", "HENGE_EVIDENCE=" + filepath.Join(work, "evidence")}
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run=^("+tests+")$", "-test.timeout="+catcherTimeout.String())
+	defaults := []string{
+		"HENGE_LONG=", "RAPID_SHRINKTIME=1ms", "HENGE_EVIDENCE=" + filepath.Join(runDir, "evidence"), envActiveMutant + "=" + activeMutant,
+	}
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run=^"+r.test+"$", "-test.timeout="+catcherTimeout.String())
 	cmd.Dir = runDir
-	cmd.Env = slices.Concat(os.Environ(), defaults, env)
+	cmd.Env = slices.Concat(os.Environ(), defaults, r.env)
 	raw, err := cmd.CombinedOutput()
-	if err == nil && !strings.Contains(string(raw), "--- PASS: ") {
-		err = fmt.Errorf("no test of %s is named %s", pkg, tests)
+	if err == nil && !strings.Contains(string(raw), "--- PASS: "+r.test+" ") {
+		err = fmt.Errorf("%s has no test %s, or has skipped it", r.pkg, r.test)
 	}
 	return string(raw), err
-}
-
-// Control is a control run: tests that should catch mutants and that share a package and environment, to be run against
-// the unmodified source.
-type Control struct {
-	Package string
-	Run     []string
-	Env     []string
-}
-
-// Controls groups the tests that should catch the given mutants into control runs on the unmodified source. A test's
-// failure on a mutant is meaningful only if its control run passes.
-func Controls(rows []Mutant) []Control {
-	var controls []Control
-	for _, m := range rows {
-		i := slices.IndexFunc(controls, func(c Control) bool { return c.Package == m.Package && slices.Equal(c.Env, m.Env) })
-		if i < 0 {
-			i = len(controls)
-			controls = append(controls, Control{Package: m.Package, Env: m.Env})
-		}
-		if c := &controls[i]; !slices.Contains(c.Run, m.Run) {
-			c.Run = append(c.Run, m.Run)
-		}
-	}
-	return controls
-}
-
-// Check runs the control run's tests on the unmodified source, in an empty scratch directory. It returns nil if all of
-// them ran and passed.
-func (c Control) Check(ctx context.Context, root, work string) error {
-	binary, err := buildTests(ctx, root, work, c.Package)
-	if err != nil {
-		return err
-	}
-	return c.run(ctx, root, work, binary)
-}
-
-// run is Check with a test binary that has already been built.
-func (c Control) run(ctx context.Context, root, work, binary string) error {
-	output, err := runTests(ctx, root, work, binary, c.Package, strings.Join(c.Run, "|"), c.Env)
-	if err != nil {
-		return fmt.Errorf("%s fails without a mutant: %w\n%s", c.Package, err, output)
-	}
-	for _, test := range c.Run {
-		if !strings.Contains(output, "--- PASS: "+test+" ") {
-			return fmt.Errorf("%s has no test %s", c.Package, test)
-		}
-	}
-	return nil
 }

@@ -41,13 +41,13 @@ func TestMutants_FoundBySimulation(t *testing.T) {
 				if errors.Is(err, ErrSurvived) {
 					continue
 				}
-				must.Do(t, err)
 
 				// The seed proves nothing if it fails without the mutant too.
-				if err := batch.check(t.Context(), Controls([]Mutant{m})[0], t.TempDir()); err != nil {
+				if errors.Is(err, ErrControl) {
 					t.Error(err)
 					continue
 				}
+				must.Do(t, err)
 				t.Logf("found by seed %d, after %d seeds", seed, seed-first+1)
 				return
 			}

@@ -4,14 +4,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/hengedb/henge/internal/testutil/must"
 )
 
-// doubleModule is a module with one function. TestDouble checks that function, and TestNothing always passes.
+// doubleModule is a module with one function. TestNothing always passes, and TestOwnSource fails in a scratch directory.
+// The other tests check that function.
 var doubleModule = map[string]string{
 	"go.mod":             "module double\n\ngo 1.27\n",
 	"double.go":          "package double\n\nfunc double(n int) int { return n + n }\n",
@@ -42,6 +42,34 @@ func TestDouble(t *testing.T) {
 }
 
 func TestNothing(*testing.T) {}
+
+func TestFullLevel(t *testing.T) {
+	if os.Getenv("HENGE_LONG") != "" && double(3) != 6 {
+		t.Error("wrong at the full level")
+	}
+}
+
+func TestDefaultLevel(t *testing.T) {
+	if os.Getenv("HENGE_LONG") != "" {
+		panic("the default level was enough")
+	}
+	if double(3) != 6 {
+		t.Error("wrong at the default level")
+	}
+}
+
+func TestSkippedByDefault(t *testing.T) {
+	if os.Getenv("HENGE_LONG") == "" {
+		t.Skip()
+	}
+	TestFullLevel(t)
+}
+
+func TestOwnSource(t *testing.T) {
+	if _, err := os.Stat("double.go"); err != nil {
+		t.Fatal(err)
+	}
+}
 `,
 }
 
@@ -60,13 +88,18 @@ func writeModule(t *testing.T) string {
 func TestTry_Outcomes(t *testing.T) {
 	must.SkipUnlessLong(t)
 	root := writeModule(t)
-	good := Mutant{File: "double.go", Old: "n + n", New: "n * n", Package: ".", Run: "TestDouble"}
+	good := Mutant{Name: "square", File: "double.go", Old: "n + n", New: "n * n", Package: ".", Run: "TestDouble"}
 	for name, tc := range map[string]struct {
 		change func(*Mutant)
 		want   error
 		substr string
 	}{
 		"caught with the expected output": {func(m *Mutant) { m.Want = "double(3) = 9" }, nil, ""},
+		"caught at the default level":     {func(m *Mutant) { m.Run = "TestDefaultLevel" }, nil, ""},
+		"caught only at the full level":   {func(m *Mutant) { m.Run = "TestFullLevel" }, nil, ""},
+		"skipped at the default level":    {func(m *Mutant) { m.Run = "TestSkippedByDefault" }, nil, ""},
+		"catcher always fails":            {func(m *Mutant) { m.Run = "TestOwnSource" }, ErrControl, "double.go"},
+		"catcher is missing":              {func(m *Mutant) { m.Run = "TestGone" }, ErrMissed, "has no test TestGone"},
 		"mutant survives":                 {func(m *Mutant) { m.Run = "TestNothing" }, ErrSurvived, "TestNothing"},
 		"syntax error":                    {func(m *Mutant) { m.New = "n +" }, ErrBuild, "syntax error"},
 		"unexpected output":               {func(m *Mutant) { m.Want = "lost: invalid" }, ErrMissed, "double(3) = 9"},
@@ -79,7 +112,7 @@ func TestTry_Outcomes(t *testing.T) {
 			t.Parallel()
 			m := good
 			tc.change(&m)
-			err := m.Try(t.Context(), root, t.TempDir())
+			err := tryAlone(t, root, m)
 			if !errors.Is(err, tc.want) || err != nil && !strings.Contains(err.Error(), tc.substr) {
 				t.Errorf("%v; want %v with %q", err, tc.want, tc.substr)
 			}
@@ -87,47 +120,22 @@ func TestTry_Outcomes(t *testing.T) {
 	}
 }
 
+func tryAlone(t *testing.T, root string, m Mutant) error {
+	t.Helper()
+	b := must.Get(newBatch(root, t.TempDir(), []Mutant{m}))(t)
+	return b.try(t.Context(), m, t.TempDir())
+}
+
 // Files that a catcher writes go to its scratch directory.
-func TestControl_LeavesSourceTreeUnchanged(t *testing.T) {
+func TestTry_LeavesSourceTreeUnchanged(t *testing.T) {
 	must.SkipUnlessLong(t)
 	root := writeModule(t)
-	if err := (Control{Package: ".", Run: []string{"TestDouble", "TestNothing"}}).Check(t.Context(), root, t.TempDir()); err != nil {
-		t.Errorf("Check: %v", err)
-	}
+	must.Do(t, tryAlone(t, root, Mutant{Name: "square", File: "double.go", Old: "n + n", New: "n * n", Package: ".", Run: "TestDouble"}))
+
 	if _, err := os.Stat(filepath.Join(root, "testdata", "kept")); err == nil {
 		t.Error("the catcher wrote to the source tree")
 	}
 	if raw, err := os.ReadFile(filepath.Join(root, "double.go")); err != nil || string(raw) != doubleModule["double.go"] {
 		t.Errorf("source file changed to %q, %v", raw, err)
-	}
-}
-
-func TestControl_FailingOrMissingTest(t *testing.T) {
-	must.SkipUnlessLong(t)
-	root := writeModule(t)
-	must.Do(t, os.WriteFile(filepath.Join(root, "testdata", "want"), []byte("7"), 0o600))
-	for name, want := range map[string]string{"TestDouble": "fails without a mutant", "TestGone": "no test of . is named"} {
-		err := Control{Package: ".", Run: []string{name}}.Check(t.Context(), root, t.TempDir())
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v; want %q", name, err, want)
-		}
-	}
-	err := Control{Package: ".", Run: []string{"TestNothing", "TestGone"}}.Check(t.Context(), root, t.TempDir())
-	if err == nil || !strings.Contains(err.Error(), "has no test TestGone") {
-		t.Errorf("one of two tests is missing: got %v", err)
-	}
-}
-
-func TestControls_GroupByPackageAndEnv(t *testing.T) {
-	seeds := []string{"HENGE_SEEDS=1"}
-	got := Controls([]Mutant{
-		{Package: "a", Run: "TestX"}, {Package: "b", Run: "TestX"}, {Package: "a", Run: "TestY"},
-		{Package: "a", Run: "TestX"}, {Package: "a", Run: "TestX", Env: seeds},
-	})
-	want := []Control{{"a", []string{"TestX", "TestY"}, nil}, {"b", []string{"TestX"}, nil}, {"a", []string{"TestX"}, seeds}}
-	if !slices.EqualFunc(got, want, func(a, b Control) bool {
-		return a.Package == b.Package && slices.Equal(a.Run, b.Run) && slices.Equal(a.Env, b.Env)
-	}) {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
