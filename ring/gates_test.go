@@ -1,4 +1,4 @@
-package formatlevel_test
+package ring_test
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ func TestGates_HaveCurrentLevel(t *testing.T) {
 
 // The changelog has one item for each gate, under the heading of this release's level. Without gates, it has none.
 func TestGates_ListedInChangelog(t *testing.T) {
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	changelog, err := os.ReadFile("../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}
