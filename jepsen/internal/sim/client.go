@@ -35,8 +35,8 @@ func (h *Host) ResetBinaryConns(to string) {
 	defer h.net.mu.Unlock()
 	for _, c := range h.sortedConns() {
 		if c.isUpgraded.Load() && c.out.link.to == to {
-			c.breakLocked(errReset)
-			c.out.to.breakLocked(errReset)
+			c.resetLocked()
+			c.out.to.resetLocked()
 		}
 	}
 }

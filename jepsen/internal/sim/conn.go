@@ -144,15 +144,15 @@ func (c *simConn) receiveLocked(seg *streamSegment) {
 		delete(c.in.state.streams, c.in)
 	}
 	if seg.reset {
-		c.breakLocked(errReset)
+		c.resetLocked()
 	}
 	c.cond.Broadcast()
 }
 
-// breakLocked fails this end of the connection with cause and discards the segments in flight.
-func (c *simConn) breakLocked(cause error) {
+// resetLocked fails this end of the connection with errReset and discards the segments in flight.
+func (c *simConn) resetLocked() {
 	if c.brokenErr == nil {
-		c.brokenErr = cause
+		c.brokenErr = errReset
 	}
 	c.out.dropLocked()
 	c.in.dropLocked()

@@ -207,8 +207,8 @@ func (n *Network) reset(a, b string) {
 	defer n.mu.Unlock()
 	for _, l := range []directedLink{{a, b}, {b, a}} {
 		for _, s := range n.faultLinkLocked(l.from, l.to).sortedStreams() {
-			s.from.breakLocked(errReset)
-			s.to.breakLocked(errReset)
+			s.from.resetLocked()
+			s.to.resetLocked()
 		}
 	}
 }
