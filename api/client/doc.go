@@ -54,3 +54,5 @@
 //
 // The package imports only the standard library and a few small Henge packages.
 package client
+
+// The tests on simulated clusters need the build tag long.

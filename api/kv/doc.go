@@ -36,3 +36,5 @@
 //
 // Options and results are defined in package [request]. Importing kv does not link in the storage engine.
 package kv
+
+// The tests inside the package need the build tag long; those in kv_test do not.

@@ -110,7 +110,7 @@ func mountDisk(t *testing.T, dir string) string {
 	t.Helper()
 	must.Do(t, os.MkdirAll(dir, 0o700))
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", 96<<20)); err != nil {
-		t.Skipf("mount a small file system: %v", err)
+		t.Skipf("this host cannot mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

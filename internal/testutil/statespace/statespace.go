@@ -2,7 +2,8 @@
 // groups the violations by cause, and prints the shortest history of each cause.
 //
 // A model runs the product's own decisions as its steps, and bounds itself, for example by a number of writes. Such a
-// bound is called a scope. The tests are named TestSearch_..., and two variables select what they cover:
+// bound is called a scope. The tests are named TestSearch_..., and most need "go test -tags long". Two variables select what
+// they cover:
 //
 //	HENGE_SEARCH=full          the full scopes, which take minutes, instead of the quick ones
 //	HENGE_SEARCH=deeper        the full scopes with one more step; select one scope with -run

@@ -249,35 +249,38 @@ func isTest(file string) bool {
 	return strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "jepsen/mutants/")
 }
 
-// Hash returns a hash of the names and current contents of the files, and of the settings under which a check runs. The order of
+// Hash returns a hash of the names, modes and current contents of the files, and of the settings under which a check runs. The order of
 // the files does not matter.
 func (t *Tree) Hash(files []string, settings ...string) (string, error) {
 	text := fmt.Appendf(nil, "%q\n", settings)
 	for _, file := range slices.Compact(slices.Sorted(slices.Values(files))) {
-		sum, err := t.hashFile(file)
+		description, err := t.describeFile(file)
 		if err != nil {
 			return "", err
 		}
-		text = fmt.Appendf(text, "%x %q\n", sum, file)
+		text = append(text, description...)
 	}
 	return fmt.Sprintf("%.16x", sha256.Sum256(text)), nil
 }
 
-// hashFile reads a file again only if its size or time has changed, because most files are inputs of many checks.
-func (t *Tree) hashFile(file string) ([sha256.Size]byte, error) {
+// describeFile returns a line with all that git tracks of a file. It reads the file again only if its size or time has
+// changed, because most files are inputs of many checks.
+func (t *Tree) describeFile(file string) (string, error) {
 	name := filepath.Join(t.root, file)
 	info, err := os.Stat(name)
 	if err != nil {
-		return [sha256.Size]byte{}, err
+		return "", err
 	}
 
 	version := fileVersion{file, info.Size(), info.ModTime().UnixNano()}
 	if _, ok := t.sums[version]; !ok {
 		content, err := os.ReadFile(name)
 		if err != nil {
-			return [sha256.Size]byte{}, err
+			return "", err
 		}
 		t.sums[version] = sha256.Sum256(content)
 	}
-	return t.sums[version], nil
+
+	isExecutable := info.Mode()&0o100 != 0
+	return fmt.Sprintf("%x %t %q\n", t.sums[version], isExecutable, file), nil
 }

@@ -60,6 +60,10 @@ func (c *checkout) run(args ...string) string {
 // Each kind of file is an input of exactly the steps that compile, run or read it.
 func TestSteps_Inputs(t *testing.T) {
 	c := newCheckout(t)
+
+	// These are not inputs of the step that runs this test, so it must not depend on the names of real ones.
+	c.write("jepsen/cluster/sample_test.go", "package cluster\n")
+	c.write("jepsen/clients/sample_test.go", "package clients_test\n")
 	all := strings.Fields(c.run(".ci/run", "due"))
 
 	stepsOf := make(map[string][]string)
@@ -86,10 +90,10 @@ func TestSteps_Inputs(t *testing.T) {
 		"docs/protocol.md":                   anyPage + " searches race_replication",
 		"docs/deploy/alerts.yml":             anyPage + " alerts",
 
-		"api/wire/wire_test.go":          anyGoFile + "long",
-		"storage/open_test.go":           anyGoFile + "long mutants race",
-		"jepsen/cluster/upgrade_test.go": anyGoFile + "processes",
-		"jepsen/clients/feed_test.go":    anyGoFile + "clients",
+		"api/wire/wire_test.go":         anyGoFile + "long",
+		"storage/open_test.go":          anyGoFile + "long mutants race",
+		"jepsen/cluster/sample_test.go": anyGoFile + "processes",
+		"jepsen/clients/sample_test.go": anyGoFile + "clients",
 	} {
 		got, want := slices.Sorted(slices.Values(stepsOf[file])), slices.Sorted(strings.FieldsSeq(steps))
 		if !slices.Equal(got, want) {
@@ -132,5 +136,16 @@ func TestSteps_PassIsKept(t *testing.T) {
 		if got := len(must.Get(os.ReadFile(runs))(t)); got != call.wantRuns {
 			t.Fatalf("%s: the step has run %d times, want %d", call.name, got, call.wantRuns)
 		}
+	}
+}
+
+// A script that is no longer executable makes its step due.
+func TestHash_DependsOnMode(t *testing.T) {
+	tree := writeTree(t, map[string]string{"run": ""})
+	before := must.Get(tree.Hash(tree.files))(t)
+
+	must.Do(t, os.Chmod(filepath.Join(tree.root, "run"), 0o700))
+	if after := must.Get(tree.Hash(tree.files))(t); after == before {
+		t.Error("a new mode does not change the hash")
 	}
 }
