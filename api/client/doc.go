@@ -53,6 +53,6 @@
 // other calls, or receiving a large value, is not hedged.
 //
 // The package imports only the standard library and a few small Henge packages.
-package client
-
+//
 // The tests on simulated clusters need the build tag long.
+package client

@@ -35,6 +35,6 @@
 //   - Give a bucket default quorums and a default timeout: [Handle].
 //
 // Options and results are defined in package [request]. Importing kv does not link in the storage engine.
-package kv
-
+//
 // The tests inside the package need the build tag long; those in kv_test do not.
+package kv
