@@ -126,12 +126,23 @@ func (c *testCluster) renew(replica int, kind string, expiry int64) {
 	c.write(replica, expiry, text)
 }
 
+// hasMemberWithOwnExpiry reports whether a replica has a set member that expires, but not at the given time.
+func (c *testCluster) hasMemberWithOwnExpiry(replica int, expiry int64) bool {
+	return slices.ContainsFunc(c.replicas[replica].o.Live(c.now), func(s causal.Sibling) bool {
+		return s.ContentType == kindMember && s.Expiry != 0 && s.Expiry != expiry
+	})
+}
+
 // Until something expires, a history reads the same on every replica with and without its renewals.
+//
+// The histories have no put of an array whose members have an expiry of their own. Such a put keeps their entries, and
+// so their order, whereas it replaces other members; see own_expiry.go.
 func TestRenewal_ChangesNoContents(t *testing.T) {
+	const put = `{"n":1,"note":"a","s":["y","x"]}`
 	writes := []string{
 		`{"inc":{"n":1}}`, `{"inc":{"n":-7,"o/n":2}}`, `{"set":{"n":100}}`, `{"drop":["n"]}`, `{"drop":["o"]}`,
 		`{"set":{"note":"a"}}`, `{"set":{"note":"b"}}`, `{"add":{"s":["x","y"]}}`, `{"remove":{"s":["x"]}}`,
-		`{"n":1,"note":"a","s":["y","x"]}`, "delete",
+		put, "delete",
 	}
 	forEachScope(t, func(t *testing.T, expiresWhole bool) {
 		property.Check(t, func(t *rapid.T) {
@@ -142,8 +153,13 @@ func TestRenewal_ChangesNoContents(t *testing.T) {
 				"write": func(t *rapid.T) {
 					at := replicas.Draw(t, "replica")
 					text := rapid.SampledFrom(writes).Draw(t, "write")
+					expiry := expiries.Draw(t, "expiry")
+					if text == put && !expiresWhole && renewed.hasMemberWithOwnExpiry(at, expiry) {
+						t.Skip("the put would keep members")
+					}
+
 					plain.write(at, 0, text)
-					renewed.write(at, expiries.Draw(t, "expiry"), text)
+					renewed.write(at, expiry, text)
 				},
 				"renew": func(t *rapid.T) {
 					if at := replicas.Draw(t, "replica"); renewed.read(at) != "" {
