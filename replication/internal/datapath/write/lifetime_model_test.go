@@ -51,6 +51,7 @@ type lifetimeNode struct {
 	actor      causal.Actor
 	promised   causal.Stamp // the highest ballot of a linearizable key that it has promised
 	epoch      int8         // its raised GC epoch
+	floor      causal.Stamp // the causal.Epoch.Floor of that epoch, if the node is a replica and the scope needs it
 	generation int8         // of the bucket, in its cluster state
 	isCurrent  bool         // it has every acknowledged write
 }
