@@ -58,7 +58,7 @@ func (w *httpClient) send(ctx context.Context, method, path string, body []byte)
 }
 
 // Close closes the idle connections.
-func (w *httpClient) Close() error { //nolint:unparam // required by target
+func (w *httpClient) Close() error {
 	w.http.CloseIdleConnections()
 	return nil
 }
