@@ -99,9 +99,35 @@ type callError interface {
 	Unwrap() []error
 }
 
+// outcomeWrapper is an error that only adds an outcome to its cause.
+type outcomeWrapper interface {
+	error
+	WithoutOutcome() error
+}
+
+// unsentError is the error of a call that has not sent the write of its value.
+type unsentError struct{ error }
+
+func (e unsentError) Unwrap() error { return e.error }
+
+// WriteOutcome implements the interface of request.ExplicitOutcome.
+func (unsentError) WriteOutcome() request.Outcome { return request.None }
+
+// WithoutOutcome implements outcomeWrapper.
+func (e unsentError) WithoutOutcome() error { return e.error }
+
 // isTransient is like request.Retryable, but includes a client's failure to reach any node, and excludes a node or
 // client that this program has closed.
 func isTransient(err error) bool {
+	if errors.Is(err, ErrTaken) {
+		return false
+	}
+
+	// Any error gets an outcome if it precedes the write, even one of an update's function, so only its cause counts.
+	if wrapper, ok := errors.AsType[outcomeWrapper](err); ok {
+		return isTransient(wrapper.WithoutOutcome())
+	}
+
 	// A closed client gives ErrClosed itself as the cause. That of a remote node is wrapped in the node's response.
 	if call, ok := errors.AsType[callError](err); ok && slices.Contains(call.Unwrap(), request.ErrClosed) {
 		return false
