@@ -28,7 +28,8 @@ type NearOptions struct {
 // Writes made through a Near are immediately visible to its own reads, because both go to the key's coordinator. If
 // R + W <= N and the coordinator changes in between, a read can miss the write.
 //
-// Strict reads and reads with any option set bypass the cache.
+// The cache also serves the keys of a strict or linearizable bucket. Reads with any option set bypass it, so set Strict on
+// a read that must see all acknowledged writes.
 //
 // A cached value expires at its expiry time by the local clock. A document field that expires earlier, or a value whose
 // TTL another client has shortened, can remain visible for up to NearOptions.MaxAge.
@@ -68,20 +69,10 @@ func (n *Near) Hits() int64 { return n.near.Hits() }
 // the cache.
 func (n *Near) Get(ctx context.Context, key string, o ReadOptions) (Value, error) {
 	read := func() (Value, error) { return n.Bucket.Get(ctx, key, o) }
-	if o != (ReadOptions{}) || n.ctx.Err() != nil || n.isStrict() {
+	if o != (ReadOptions{}) || n.ctx.Err() != nil {
 		return read()
 	}
 	return n.near.Get(key, read)
-}
-
-// isStrict reports whether reads use a strict quorum by default. It returns true if the settings are unavailable.
-func (b *Bucket) isStrict() bool {
-	s, err := b.coord.Operator.Settings()
-	if err != nil || s.Strict {
-		return true
-	}
-	bucket, err := b.coord.Operator.Bucket(b.name)
-	return err != nil || bucket.Strict
 }
 
 // followChanges applies the change feed to the cache until the cache is closed.

@@ -28,8 +28,8 @@ type NearOptions struct {
 // the node that serves the feed is partitioned from the others. While the feed is disconnected, all reads go to the
 // cluster. Writes made through a Near are immediately visible to its own reads.
 //
-// Reads with any option set bypass the cache. Near does not know the bucket's defaults, so set Strict explicitly on a
-// read that must see all acknowledged writes.
+// The cache also serves the keys of a strict or linearizable bucket. Reads with any option set bypass it, so set Strict on
+// a read that must see all acknowledged writes.
 //
 // A cached value expires at its expiry time by the local clock. A document field that expires earlier, or a value whose
 // TTL another client has shortened, can remain visible for up to NearOptions.MaxAge.

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -194,21 +193,27 @@ func TestNear_NoChangeLog(t *testing.T) {
 	})
 }
 
-// A strict read must see every earlier acknowledged write (law 5), whether it is strict by its own options or by the
-// bucket's.
-func TestNear_StrictReadBypassesCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := openNode(t)
-		must.Get(node.CreateBucket(t.Context(), "prices", henge.BucketChange{Changes: new(true)}))(t)
-		near := node.Bucket("prices").Near(henge.NearOptions{})
-		defer near.Close()
-		mustPut(t, node.Bucket("prices"), "apple", "1", henge.WriteOptions{})
-		warmCache(t, near, "apple")
-		hits := near.Hits()
-		must.Get(near.Get(t.Context(), "apple", henge.ReadOptions{Strict: henge.On}))(t)
-		must.Get(node.SetBucket(t.Context(), "prices", henge.BucketChange{Strict: new(true)}))(t)
-		if cachedValue(t, near, "apple"); near.Hits() != hits {
-			t.Error("a strict read was served from the cache")
-		}
-	})
+// A near cache serves every kind of bucket that has a feed, and follows its writes. A read that asks to be strict must see
+// every acknowledged write (law 5), so it bypasses the cache.
+func TestNear_StrictBuckets(t *testing.T) {
+	for name, bucket := range map[string]henge.BucketChange{
+		"linearizable": {Changes: new(true), Linearizable: new(true)},
+		"strict":       {Changes: new(true), Strict: new(true)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachNear(t, bucket, noProxy, func(t *testing.T, prices *henge.Bucket, near nearCache) {
+				mustPut(t, prices, "apple", "1", henge.WriteOptions{})
+				warmCache(t, near, "apple")
+
+				hits := near.Hits()
+				must.Get(near.Get(t.Context(), "apple", henge.ReadOptions{Strict: henge.On}))(t)
+				if near.Hits() != hits {
+					t.Error("a strict read was served from the cache")
+				}
+
+				mustPut(t, prices, "apple", "2", henge.WriteOptions{})
+				eventually(t, near, func() bool { return cachedValue(t, near, "apple") == "2" })
+			})
+		})
+	}
 }
