@@ -24,6 +24,8 @@ type Sample struct {
 	Sparse Omission `json:"sparse,omitzero"`
 	// MissingType is the type that the last field appears to need, if it has none.
 	MissingType string `json:"missing_type,omitempty"`
+	// ZeroTimeField is a field of the type time in which some value has Go's zero time, and so has probably no time at all.
+	ZeroTimeField string `json:"zero_time_field,omitempty"`
 }
 
 // Omission describes the values that an index leaves out for one cause.
@@ -54,6 +56,7 @@ func (ix *Index) Examine(values iter.Seq2[string, []byte]) (s Sample) {
 
 		switch {
 		case omission.Count == 0:
+			s.ZeroTimeField = cmp.Or(s.ZeroTimeField, ix.findZeroTime(key, value))
 			visitPath(value, last.path, func(found []byte) bool {
 				if !last.isTagged || found[0] == '"' { // a tagged field sorts JSON numbers correctly
 					lastFields = append(lastFields, found)
@@ -74,6 +77,26 @@ func (ix *Index) Examine(values iter.Seq2[string, []byte]) (s Sample) {
 		s.MissingType = inferType(lastFields)
 	}
 	return s
+}
+
+// findZeroTime returns the name of a field of the type time in which the value has Go's zero time, or "" if there is none.
+func (ix *Index) findZeroTime(key string, value []byte) string {
+	for _, f := range ix.fields {
+		if f.kind != kindTime {
+			continue
+		}
+
+		zero, _ := f.encode("0001-01-01T00:00:00Z") // every level reads this layout
+		isZero := false
+		f.visitComponents(key, value, func(component string) bool {
+			isZero = component == zero
+			return !isZero
+		})
+		if isZero {
+			return f.name
+		}
+	}
+	return ""
 }
 
 // maxElementsPerValue bounds the array elements from which Examine infers a type, as an average over the values.
