@@ -12,6 +12,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/testutil/must"
 )
 
@@ -36,6 +37,7 @@ type indexedPost struct {
 	Views   uint               `json:"views,omitzero"`
 	Rank    *float64           `json:"rank,omitempty"`
 	Price   json.Number        `json:"price,omitempty"`
+	Quoted  int64              `json:"quoted,string"`
 	Draft   bool               `json:"draft,omitempty"`
 	Pinned  bool               `json:"a/b"`
 	At      *time.Time         `json:"at,omitzero"`
@@ -61,10 +63,11 @@ func TestEnsureIndex_ChecksFields(t *testing.T) {
 	const accepted = ""
 	for remedy, fields := range map[string]string{
 		accepted: "status status:time Title Editor Label likes:number likes:string rank:number price:number a~1b at:time " +
+			"likes rank price scores/* replies/*/likes quoted:number quoted:string " +
 			"replies/*/replies/*/status scores/*:number scores/x:number hash extra/x/y raw/x:time addr * @partition",
 		`want one of ["Editor" "Label" "Title" "a/b"`: "Status title Secret - Ambiguous postAudit replies/*/Status",
 
-		"the type :number":           "likes likes:time rank price scores/* replies/*/likes",
+		"the type :number":           "likes:time price:time quoted",
 		"the type :time":             "at at:number",
 		"remove omitempty":           "draft views:number views:string size/Rows:number",
 		"remove :number":             "a~1b:number",
@@ -86,14 +89,28 @@ func TestEnsureIndex_ChecksFields(t *testing.T) {
 	}
 }
 
-// A program can keep an index on a number without a type, because ":string" names the same definition.
+// wrappedStore has no method but EnsureIndex, like an application's wrapper for tracing.
+type wrappedStore struct{ kv.IndexEnsurer }
+
+// A number needs no type, unless its index exists and is outdated. A program can keep even that one, because ":string" names
+// the same definition.
 func TestEnsureIndex_ExistingUntypedIndex(t *testing.T) {
 	node, c := startNodeAndClient(t)
 	must.Get(node.OpenBucket(t.Context(), "posts", henge.BucketSettings{}))(t)
-	must.Do(t, node.EnsureIndex(t.Context(), "posts", "ix", "likes"))
-	for _, store := range []kv.IndexEnsurer{node, c} {
-		must.Do(t, kv.EnsureIndex[indexedPost](t.Context(), store, "posts", "ix", "likes:string"))
-		wantError(t, kv.EnsureIndex[indexedPost](t.Context(), store, "posts", "ix", "likes:number"), henge.ErrIndexExists)
+	must.Get(node.CreateIndexAtLevel(t.Context(), "posts", "outdated", formatlevel.TimeLayouts, "likes"))(t)
+	must.Get(node.CreateIndexAtLevel(t.Context(), "posts", "outdated-strings", formatlevel.TimeLayouts, "status", "likes:number"))(t)
+	must.Get(node.CreateIndexAtLevel(t.Context(), "posts", "existing", formatlevel.CompleteIndexes, "likes"))(t)
+
+	for _, store := range []kv.IndexEnsurer{node, c, wrappedStore{c}} {
+		ensure := func(name string, fields ...string) error {
+			return kv.EnsureIndex[indexedPost](t.Context(), store, "posts", name, fields...)
+		}
+		must.Do(t, ensure("new", "likes"))
+		must.Do(t, ensure("existing", "likes"))
+		must.Do(t, ensure("outdated", "likes:string"))
+		must.Do(t, ensure("outdated-strings", "status", "likes:number"))
+		wantError(t, ensure("outdated", "likes"), henge.ErrBadParam)
+		wantError(t, ensure("outdated", "likes:number"), henge.ErrIndexExists)
 	}
 }
 
@@ -117,13 +134,13 @@ func TestEnsureIndex_EmbedOption(t *testing.T) {
 	for field, isValid := range map[string]bool{"City": true, "Address/City": false} {
 		check(field, kv.EnsureIndex[shop](t.Context(), new(indexCounter), "b", "ix", field), isValid)
 	}
-	for field, isValid := range map[string]bool{"City": true, "colour": true, "Age": false, "Age:number": true} {
+	for field, isValid := range map[string]bool{"City": true, "colour": true, "Age:time": false, "Age:number": true} {
 		check(field, kv.EnsureIndex[customer](t.Context(), new(indexCounter), "b", "ix", field), isValid)
 	}
 }
 
-// An index in which Go would give every open ticket the year 1 is rejected. With omitzero or a pointer, it lists only the
-// closed ticket, and has no warning.
+// A time with omitempty is accepted, and its index warns only once Go has written the year 1 for an open ticket. With omitzero
+// or a pointer, an index lists only the closed ticket, and has no warning.
 func TestEnsureIndex_UnsetTimes(t *testing.T) {
 	//nolint:modernize // the ineffective omitempty is the mistake under test
 	type ticket struct {
@@ -138,9 +155,16 @@ func TestEnsureIndex_UnsetTimes(t *testing.T) {
 	tickets := kv.JSON[ticket]{Bucket: must.Get(node.OpenBucket(ctx, "tickets", henge.BucketSettings{}))(t)}
 	closed := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	must.Get(tickets.Create(ctx, "closed", ticket{"q", closed, closed, closed, &closed}))(t)
-	must.Get(tickets.Create(ctx, "open", ticket{Queue: "q"}))(t)
 
-	wantError(t, kv.EnsureIndex[ticket](ctx, node, "tickets", "filled", "filled:time"), henge.ErrBadParam)
+	must.Do(t, kv.EnsureIndex[ticket](ctx, node, "tickets", "filled", "filled:time"))
+	if warning := must.Get(node.Index(ctx, "tickets", "filled"))(t).Warning; warning != "" {
+		t.Errorf("all times are set, but the index warns %q", warning)
+	}
+	must.Get(tickets.Create(ctx, "open", ticket{Queue: "q"}))(t)
+	if warning := must.Get(node.Index(ctx, "tickets", "filled"))(t).Warning; !strings.Contains(warning, `"filled" has times in the year 1`) {
+		t.Errorf("a time is unset, but the index warns %q", warning)
+	}
+
 	for _, name := range []string{"zero", "both", "optional"} {
 		must.Do(t, kv.EnsureIndex[ticket](ctx, node, "tickets", name, "Queue", name+":time"))
 

@@ -152,12 +152,25 @@ const (
 	maxPollInterval = time.Second
 )
 
+type checkKey struct{}
+
+// WithCheck returns a context with which Ensure calls check as soon as the index exists, and fails if that does. Unlike an
+// optional method of the store, a context also passes through an application's wrapper of a node or client.
+func WithCheck(ctx context.Context, check func(request.Index) error) context.Context {
+	return context.WithValue(ctx, checkKey{}, check)
+}
+
 // Ensure creates an index, waits until it is ready, and logs its warning. A build can take hours, so the wait outlasts
 // transient errors.
 func Ensure(ctx context.Context, admin Admin, log *slog.Logger, isTransient func(error) bool, bucket, name string, fields []string) error {
 	index, err := admin.CreateIndex(ctx, bucket, name, fields...)
 	if err != nil {
 		return err
+	}
+	if check, hasCheck := ctx.Value(checkKey{}).(func(request.Index) error); hasCheck {
+		if err := check(index); err != nil {
+			return err
+		}
 	}
 
 	for interval := minPollInterval; !index.Ready; interval = min(2*interval, maxPollInterval) {
