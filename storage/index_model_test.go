@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -16,6 +17,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/feature/indexterm"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/internal/testutil/property"
 	"github.com/hengedb/henge/internal/testutil/seeds"
@@ -24,17 +27,19 @@ import (
 )
 
 // The key index matches a model of the stored keys, and the secondary indexes match the stored values, under every
-// operation that can create or remove an object.
+// operation that can create or remove an object. A query lists the spellings of a number in one order, in pages of any size.
 func TestIndex_MatchesModel(t *testing.T) {
 	reduceRapidChecks(t)
 	property.Check(t, func(r *rapid.T) {
 		m := &indexModel{version: 1, storeModel: &storeModel{ctx: t.Context(), fs: vfs.NewCrashableMem(), values: map[Key][]byte{}, hints: map[Key]Hint{}}}
 		m.indexes = []ring.Index{tagIndex("a", 1), tagIndex("b", 1)}
+		m.indexes = slices.Insert(m.indexes, 0, customerIndex(formatlevel.CompleteIndexes), customerIndex(formatlevel.NumberSpellings))
 		m.open(r)
 		defer m.close(r)
 		r.Repeat(map[string]func(*rapid.T){
 			"":           m.checkIndex,
 			"put":        m.put,
+			"orders":     m.putOrders,
 			"remove":     m.remove,
 			"unit":       m.writeUnit,
 			"merge":      m.merge,
@@ -88,6 +93,10 @@ func (m *indexModel) checkIndex(r *rapid.T) {
 		r.Fatalf("secondary indexes (-want +got):\n%s", diff)
 	}
 
+	for _, index := range m.store.Partitions.indexes.Load().of(orderBucket) {
+		m.checkOrders(r, index.Index)
+	}
+
 	want := map[string][]string{}
 	for k := range m.values {
 		want[k.Bucket] = append(want[k.Bucket], k.Key)
@@ -100,13 +109,76 @@ func (m *indexModel) checkIndex(r *rapid.T) {
 	}
 }
 
+// orderBucket has the values that putOrders writes.
+const orderBucket = "orders"
+
+func customerIndex(level int) ring.Index {
+	return ring.Index{Bucket: orderBucket, Name: fmt.Sprint("level-", level), Fields: []string{"customer", "rank"}, Generation: 1, Level: level}
+}
+
+// putOrders writes values whose customer has several spellings.
+func (m *indexModel) putOrders(r *rapid.T) {
+	for _, key := range rapid.SliceOfN(rapid.StringMatching("[a-h]"), 1, 6).Draw(r, "keys") {
+		customer := rapid.SampledFrom([]string{"42", `"42"`, "42.0", `"42.0"`}).Draw(r, "customer")
+		value := fmt.Appendf(nil, `{"customer":%s,"rank":%d}`, customer, rapid.IntRange(8, 11).Draw(r, "rank"))
+		m.write(r, Key{orderBucket, key}, putTx(value))
+		m.values[Key{orderBucket, key}] = value
+	}
+}
+
+// checkOrders compares the pages of a query for the customer 42 with the model.
+func (m *indexModel) checkOrders(r *rapid.T, index *indexterm.Index) {
+	isReverse := rapid.Bool().Draw(r, "reverse")
+	pageSize := rapid.IntRange(1, 4).Draw(r, "page size")
+
+	var want []string
+	ranks := map[string]int{}
+	for k, value := range m.values {
+		var order struct {
+			Customer json.RawMessage
+			Rank     int
+		}
+		if k.Bucket != orderBucket || json.Unmarshal(value, &order) != nil {
+			continue
+		}
+		customer := string(order.Customer)
+		if customer == "42" || customer == `"42"` || customer == "42.0" && index.Level >= formatlevel.NumberSpellings {
+			want = append(want, k.Key)
+			ranks[k.Key] = order.Rank
+		}
+	}
+	slices.Sort(want)
+	slices.SortStableFunc(want, func(a, b string) int { return ranks[a] - ranks[b] })
+	if isReverse {
+		slices.Reverse(want)
+	}
+
+	selected, err := index.Select([]string{"42"}, indexterm.Range{Reverse: isReverse})
+	var got []string
+	after := ""
+	for more := true; more && err == nil && len(got) <= len(want); {
+		var page []string
+		page, more, err = m.store.Secondaries.Select(m.ctx, index, selected, after, pageSize)
+		if len(page) > pageSize || more && len(page) < pageSize {
+			r.Fatalf("%s: a page of %d has %q, and more is %t", index.Name, pageSize, page, more)
+		}
+		for _, entry := range page {
+			got = append(got, indexterm.KeyOf(entry))
+			after = entry
+		}
+	}
+	if err != nil || !slices.Equal(got, want) {
+		r.Fatalf("%s lists %q, want %q; %v", index.Name, got, want, err)
+	}
+}
+
 // redefine drops the secondary index of bucket b, or creates it again.
 func (m *indexModel) redefine(r *rapid.T) {
 	m.version++
-	if len(m.indexes) == 1 {
+	if last := len(m.indexes) - 1; m.indexes[last].Bucket != "b" {
 		m.indexes = append(m.indexes, tagIndex("b", m.version))
 	} else {
-		m.indexes = m.indexes[:1]
+		m.indexes = m.indexes[:last]
 	}
 	if err := m.store.Install(indexedState(m.version, m.store, m.indexes...)); err != nil {
 		r.Fatalf("install: %v", err)

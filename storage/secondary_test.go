@@ -49,7 +49,8 @@ func taggedRecords(p ring.Partition, n int) []Record {
 	return records
 }
 
-// diffEntries compares all Pebble keys of secondary indexes with what encoding/json finds in the objects.
+// diffEntries compares all Pebble keys of secondary indexes with what encoding/json finds in the objects. For orderBucket,
+// whose entries checkOrders examines, it trusts package indexterm.
 func diffEntries(ctx context.Context, s *Store) string {
 	want := map[string]bool{}
 	for _, index := range s.Partitions.indexes.Load().all {
@@ -58,6 +59,13 @@ func diffEntries(ctx context.Context, s *Store) string {
 	for r, err := range s.Scan(ctx, ScanFrom{}, lastPosition) {
 		if err != nil {
 			return err.Error()
+		}
+		if r.Key.Bucket == orderBucket {
+			for _, index := range s.Partitions.indexes.Load().of(orderBucket) {
+				for _, entry := range index.Entries(r.Key.Key, r.Object) {
+					want[string(index.entryKey(entry))] = true
+				}
+			}
 		}
 		for _, sibling := range r.Object.Siblings {
 			var value struct{ Tags []string }

@@ -3,6 +3,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -97,4 +98,56 @@ func TestUpgrade_IndexesKeepRules(t *testing.T) {
 	if out := runThrough(c.current, n1, "index list -b orders"); strings.Count(out, "keeps the rules of") != 1 || !strings.Contains(out, "outdated in orders") {
 		t.Errorf("want the advice to rebuild only the outdated index:\n%s", out)
 	}
+}
+
+// A query for a number with several spellings lists each key once while both releases coordinate and serve its pages, and
+// after a rollback. Once the level has risen, the same index lists them in the order of its next field.
+func TestUpgrade_NumberSpellings(t *testing.T) {
+	t.Parallel()
+	c := startPrevious(t, cluster.Options{})
+	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
+	put := func(rank int, customer string) {
+		t.Helper()
+		c.run(c.previous, "put", fmt.Sprint("o", rank), fmt.Sprintf(`{"customer":%s,"rank":%d}`, customer, rank), "-b", "orders", "--w", "all")
+	}
+
+	// expect reads pages of one key from the nodes in turn, and returns the cursor of the first.
+	expect := func(stage, index, cursor, want string) (first string) {
+		t.Helper()
+		var keys []string
+		page := &request.ScanPage{Cursor: cursor, More: true}
+		for i := 0; page.More; i++ {
+			o := request.ScanOptions{Query: &request.Query{Index: index, Equal: []any{42}}, Cursor: page.Cursor, Limit: 1, Page: page, R: request.All}
+			for entry, err := range c.client(c.Nodes()[i%3]).Bucket("orders").Scan(t.Context(), o) {
+				must.Do(t, err)
+				keys = append(keys, entry.Key)
+				first = cmp.Or(first, entry.Cursor)
+			}
+		}
+		if got := strings.Join(keys, " "); got != want {
+			t.Errorf("%s: index %s lists %q, want %q", stage, index, got, want)
+		}
+		return first
+	}
+
+	for i, customer := range []string{`"42"`, "42", `"42"`, "42", "42.0"} {
+		put(i+1, customer)
+	}
+	c.roll(c.current, n1, n2)
+	c.run(c.current, "index", "create", "mixed", "customer", "rank", "-b", "orders", "--url", n1.URL, "--pinned")
+	expect("mixed", "mixed", "", "o2 o4 o1 o3")
+
+	// The previous release must find the entries that this one has written in order to replace them.
+	c.roll(c.previous, n1, n2)
+	put(3, "42")
+	cursor := expect("rolled back", "mixed", "", "o2 o3 o4 o1")
+
+	c.roll(c.current, n1, n2, n3)
+	c.awaitRollbackPeriod()
+	c.run(c.current, "upgrade", "finalize")
+	c.awaitLevel(ring.Level, c.Nodes()...)
+	c.run(c.current, "index", "create", "final", "customer", "rank", "-b", "orders")
+	expect("final, with a cursor", "mixed", cursor, "o3 o4 o1")
+	expect("final", "mixed", "", "o1 o2 o3 o4")
+	expect("final", "final", "", "o1 o2 o3 o4 o5")
 }

@@ -58,7 +58,7 @@ func (f *field) encodeJSON(value []byte) (component string, ok bool) {
 
 	text := string(jsonscan.Unquote(value))
 	if f.isTagged && value[0] != '"' {
-		if component, isNumber := encodeTaggedNumber(text); isNumber {
+		if component, isNumber := f.encodeTaggedNumber(text); isNumber {
 			return component, true
 		}
 	}
@@ -70,8 +70,11 @@ func (f *field) encodeJSON(value []byte) (component string, ok bool) {
 	return component, ok
 }
 
-func encodeTaggedNumber(text string) (string, bool) {
+func (f *field) encodeTaggedNumber(text string) (string, bool) {
 	number, ok := encodeNumber(text)
+	if f.ignoresSpelling {
+		return numberTag + number, ok
+	}
 	return numberTag + number + numberEnd + text, ok
 }
 
@@ -99,7 +102,8 @@ func encodeString(text string) (string, bool) {
 
 const (
 	exponentBits = 12   // allows exponents from -2048 to 2047, far beyond those of a float64
-	exponentBias = 5000 // gives all of them four digits
+	exponentBias = 5000 // gives all of them exponentSize digits
+	exponentSize = 4
 )
 
 // encodeNumber encodes a decimal number exactly, as its sign, its exponent and its significant digits.
@@ -127,7 +131,33 @@ func encodeNumber(text string) (string, bool) {
 	}
 
 	// The nines' complement reverses the order, and the terminator sorts -1 after -1.5.
-	return "<" + strings.Map(func(r rune) rune { return '0' + '9' - r }, magnitude) + "~", true
+	return "<" + ninesComplement(magnitude) + "~", true
+}
+
+func ninesComplement(digits string) string {
+	return strings.Map(func(r rune) rune { return '0' + '9' - r }, digits)
+}
+
+// formatNumber returns the number that encodeNumber has encoded, with a decimal point but no exponent, as in "42." or "0.5".
+func formatNumber(component string) string {
+	if component == "=" {
+		return "0."
+	}
+
+	sign, magnitude := "", component[1:]
+	if component[0] == '<' {
+		sign = "-"
+		magnitude = ninesComplement(strings.TrimSuffix(magnitude, "~"))
+	}
+	biased, _ := strconv.Atoi(magnitude[:exponentSize]) // encodeNumber has written it
+	wholeDigits := biased - exponentBias
+	digits := magnitude[exponentSize:]
+
+	if wholeDigits <= 0 {
+		return sign + "0." + strings.Repeat("0", -wholeDigits) + digits
+	}
+	digits += strings.Repeat("0", max(0, wholeDigits-len(digits)))
+	return sign + digits[:wholeDigits] + "." + digits[wholeDigits:]
 }
 
 // secondsBias gives the Unix times of the years 0 to 9999 twelve digits.

@@ -18,6 +18,8 @@
 //
 //	number     "n" | encodeNumber(text) | " " | text
 //	other      "s" | encodeString(text)
+//
+// From formatlevel.NumberSpellings on, a number's component ends before the space, so 42, 42.0 and 4.2e1 have the same.
 package indexterm
 
 import (
@@ -67,8 +69,9 @@ type field struct {
 	kind   string
 	encode encoder
 
-	isOptional bool // a value has entries even without this field
-	isTagged   bool // it has no type, and sorts JSON numbers as numbers
+	isOptional      bool // a value has entries even without this field
+	isTagged        bool // it has no type, and sorts JSON numbers as numbers
+	ignoresSpelling bool // if it is tagged, equal JSON numbers have the same component
 }
 
 var pathUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
@@ -86,6 +89,7 @@ func Parse(era ring.Era, def ring.Index) *Index {
 		if def.Level >= formatlevel.CompleteIndexes && path != ring.PartitionField {
 			f.isOptional = i > 1 || i == 1 && def.Fields[0] != ring.PartitionField // every key has a partition key
 			f.isTagged = kind == kindString
+			f.ignoresSpelling = def.Level >= formatlevel.NumberSpellings
 		}
 		for name := range strings.SplitSeq(path, "/") {
 			f.path = append(f.path, pathUnescaper.Replace(name))
@@ -98,12 +102,15 @@ func Parse(era ring.Era, def ring.Index) *Index {
 	return ix
 }
 
-// IsOutdated reports whether an index with the same fields and the rules of the given level could have other entries.
-func (ix *Index) IsOutdated(level int) bool {
-	if ix.Level >= level {
+// IsOutdated reports whether the index can omit or misplace ordinary values, unlike a new one with the same fields.
+//
+// An index of formatlevel.CompleteIndexes is not outdated. It differs from a new one only for a number with several JSON
+// spellings, which does not justify advising every user to rebuild every index that has a field without a type.
+func (ix *Index) IsOutdated() bool {
+	if ix.Level >= formatlevel.CompleteIndexes {
 		return false
 	}
-	current := Parse(ring.Era{}, ring.Index{Fields: ix.Fields, Level: level})
+	current := Parse(ring.Era{}, ring.Index{Fields: ix.Fields, Level: formatlevel.CompleteIndexes})
 	return slices.ContainsFunc(current.fields, func(f field) bool {
 		return f.isOptional || f.isTagged || f.kind == kindTime && ix.Level < formatlevel.TimeLayouts
 	})

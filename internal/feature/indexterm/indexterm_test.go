@@ -58,6 +58,11 @@ func TestEntries_Golden(t *testing.T) {
 		}
 	}
 
+	index := Parse(ring.Era{}, ring.Index{Fields: []string{"v"}, Level: formatlevel.NumberSpellings})
+	for value := range strings.SplitSeq(`"10"|"10.0"|10|10.0|1E+1|-1.50|0|-0.0|9007199254740993|1e2048|true`, "|") {
+		got = fmt.Appendf(got, "level 12: v\t%s\t%+q\n", value, index.Entries("p/k", objectOf(`{"v":`+value+`}`)))
+	}
+
 	const path = "testdata/entries.txt"
 	if *update {
 		must.Do(t, os.WriteFile(path, got, 0o600))

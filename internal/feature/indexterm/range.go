@@ -14,13 +14,8 @@ type Range struct {
 	Reverse              bool // the highest comes first
 }
 
-// Compare orders two entries in the direction of the range.
-func (r Range) Compare(a, b string) int {
-	if r.Reverse {
-		return strings.Compare(b, a)
-	}
-	return strings.Compare(a, b)
-}
+// IsEmpty reports whether no string can be in the range.
+func (r Range) IsEmpty() bool { return !r.contains(max(r.Prefix, r.From)) }
 
 func (r Range) contains(entry string) bool {
 	return strings.HasPrefix(entry, r.Prefix) && entry >= r.From && (r.Before == "" || entry < r.Before)

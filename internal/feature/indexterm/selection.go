@@ -1,6 +1,7 @@
 package indexterm
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -13,15 +14,14 @@ import (
 // Selection is the entries that a query selects. They can lie in several ranges, because a condition is text, and so
 // applies both to the numbers and to the strings of a field without a type.
 type Selection struct {
-	Ranges []Range // at least one; disjoint, and in the order of the query
+	Ranges []Range // at least one; disjoint, and sorted as they are stored, in the direction of the query
+
+	headFields int // the number of components in a head, if the ranges of several heads are merged; see order.go
 
 	// Numbers with a common prefix are not adjacent, so Ranges also covers numbers that lack this one.
 	numberPrefix string
 	position     int // of the field that must have it
 }
-
-// Compare orders two entries in the direction of the query.
-func (s Selection) Compare(a, b string) int { return s.Ranges[0].Compare(a, b) }
 
 // Contains reports whether the query selects an entry.
 func (s Selection) Contains(entry string) bool {
@@ -32,9 +32,17 @@ func (s Selection) Contains(entry string) bool {
 		return true
 	}
 
-	component := componentAt(entry, s.position)
-	_, text, _ := strings.Cut(component, numberEnd)
-	return !strings.HasPrefix(component, numberTag) || strings.HasPrefix(text, s.numberPrefix)
+	number, isNumber := strings.CutPrefix(componentAt(entry, s.position), numberTag)
+	return !isNumber || hasNumberPrefix(number, s.numberPrefix)
+}
+
+// hasNumberPrefix reports whether a number's component, without its tag, matches a prefix. If the component lacks the
+// number's text, any spelling without an exponent counts, so 1.5 begins with "1.50".
+func hasNumberPrefix(component, prefix string) bool {
+	if _, text, hasText := strings.Cut(component, numberEnd); hasText {
+		return strings.HasPrefix(text, prefix)
+	}
+	return strings.HasPrefix(formatNumber(component)+strings.Repeat("0", len(prefix)), prefix)
 }
 
 func componentAt(entry string, position int) string {
@@ -53,7 +61,7 @@ func (ix *Index) Select(equal []string, next Range) (s Selection, err error) {
 		return s, fmt.Errorf("field %q is a %s, which has no prefix; use from and before", ix.fields[n].name, ix.fields[n].kind)
 	}
 
-	// Each value that reads as a number can double the beginnings of the matching terms.
+	// Each value that reads as a number can double the heads, of which an index of four fields thus has at most 16.
 	heads := []string{""}
 	for i, text := range equal {
 		components, err := ix.fields[i].equalComponents(text)
@@ -68,6 +76,9 @@ func (ix *Index) Select(equal []string, next Range) (s Selection, err error) {
 			}
 		}
 		heads = longer
+	}
+	if len(heads) > 1 {
+		s.headFields = n
 	}
 
 	tails := []Range{{}}
@@ -124,7 +135,9 @@ func (f *field) equalComponents(text string) ([]string, error) {
 	if !f.isTagged {
 		return []string{strings.TrimSuffix(component, componentEnd)}, err
 	}
-	if number, isNumber := encodeTaggedNumber(text); isNumber {
+
+	// A text such as the postal code 01067 is no spelling of a JSON number, and so must not find 1067.
+	if number, isNumber := f.encodeTaggedNumber(text); isNumber && (!f.ignoresSpelling || json.Valid([]byte(text))) {
 		return []string{number, stringTag + component}, err
 	}
 	return []string{stringTag + component}, err

@@ -158,7 +158,7 @@ func TestRestore_IndexKeepsRules(t *testing.T) {
 		mustBackup(t, c, dir)
 		restoreNotices(t, c, dir, "orders", "rebuilt")
 		wantClosed("rebuilt", "recent archived")
-		wantContains(t, restoreNotices(t, c, dir, "orders", "old"), "rules differ", "--level 11")
+		wantContains(t, restoreNotices(t, c, dir, "orders", "old"), "rules differ", "--level 12")
 
 		var notices string
 		o := RestoreOptions{Buckets: []string{"orders"}, As: "rejected", Notify: func(text string) { notices += text }}

@@ -47,11 +47,11 @@
 // value, and an entry is a term followed by the key (see package indexterm).
 //
 // A query can select several ranges of entries, because a condition applies both to the numbers and to the strings of a
-// field without a type. Each replica derives those ranges from the conditions, and lists them in order as one page.
+// field without a type. Each replica derives those ranges from the conditions, and merges them into one page.
 //
 // Entries only nominate keys, and the key's value decides whether it is listed. A surplus entry therefore costs only
 // time, until a query removes it, whereas a missing one causes a wrong result. Package storage keeps rules 1 to 4, so
-// that no entry is missing. This package keeps rules 5 to 7, so that each matching key is listed exactly once.
+// that no entry is missing. This package keeps rules 5 to 8, so that each matching key is listed exactly once.
 //
 //  1. In a complete index, every object has all its entries. A write adds the difference between the entries of the old
 //     and the new object to its own batch. It needs the old value for that, so an overwrite cannot use the delta of a
@@ -82,6 +82,11 @@
 //     value's first entry comes later on the page than the key's row, the coordinator lists the key there, because a
 //     merged document can lack the element that is first on every replica (array_range.go).
 //
+//  8. All pages of a query, and all replicas of a page, use one order. An equality such as 42 selects the ranges of the
+//     number and of the string, which are merged by their later fields. Release 0.14.0 lists them one after another, and
+//     could resume no merged query. The coordinator therefore merges only from formatlevel.NumberSpellings on, names the
+//     order in each request and in each cursor, and continues a cursor in the order in which it was issued.
+//
 // # Limits
 //
 // A scan is not a snapshot, and may or may not include a write that is concurrent with it. Scans use no fallbacks, so
@@ -95,9 +100,9 @@
 // # Tests
 //
 // scan_test.go, key_order_test.go, key_order_cluster_test.go and range_test.go test scans, and linearizable_test.go and
-// votes_test.go those of linearizable buckets. query_test.go, query_filter_test.go, query_faults_test.go and
-// array_range_test.go test queries. Rules 1 to 4 of the indexes are tested in package storage, by secondary_test.go and
-// index_model_test.go. silent_replica_test.go tests that a page does not wait for a node that it no longer needs.
+// votes_test.go those of linearizable buckets. The files query*_test.go and array_range_test.go test queries. Rules 1 to 4
+// of the indexes are tested in package storage, by secondary_test.go and index_model_test.go.
+// silent_replica_test.go tests that a page does not wait for a node that it no longer needs.
 //
 // The tests inside the package need the build tag long; those in scan_test do not.
 package scan

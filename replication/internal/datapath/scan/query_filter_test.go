@@ -25,6 +25,9 @@ var fieldValues = []string{
 	"0", "9", "10", "10", "10.0", "1e1", "100", "1042", "109.5", "11", "-1", "-10", "0.105", "10e-3", "10e30", "18446744073709551615",
 }
 
+// spelledValues are so few that several records, and several elements of an array, have one number in different spellings.
+var spelledValues = []string{"", "10", `"10"`, "10.0", `"10.0"`, "1e1", "9", `"9"`, `"2026-03-01"`, `"2026-04-01"`}
+
 // fieldKey is what a query can tell of a field's value, in a form that is independent of the encoding of entries.
 type fieldKey struct {
 	isPresent bool
@@ -76,6 +79,8 @@ func (ix filterIndex) keyOf(position int, value string) fieldKey {
 		return fieldKey{isPresent: parseRat(text) != nil, number: parseRat(text)}
 	case kind == "time" && !strings.HasPrefix(text, "2026-"):
 		return fieldKey{}
+	case kind == "" && text == value && ix.level >= formatlevel.NumberSpellings && parseRat(text) != nil:
+		return fieldKey{true, parseRat(text), parseRat(text).FloatString(32)} // more decimals than any prefix has
 	case kind == "" && text == value && ix.level >= formatlevel.CompleteIndexes:
 		return fieldKey{true, parseRat(text), text}
 	}
@@ -91,7 +96,10 @@ func (ix filterIndex) matches(q *request.Query, term []fieldKey) bool {
 
 	for i, value := range q.Equal {
 		want := ix.keyOf(i, fmt.Sprintf("%q", value))
-		if !term[i].isPresent || term[i].text != want.text || want.number != nil && term[i].number.Cmp(want.number) != 0 {
+		if text := fmt.Sprint(value); term[i].number != nil && parseRat(text) != nil {
+			want = ix.keyOf(i, text)
+		}
+		if !term[i].isPresent || term[i].compare(want) != 0 {
 			return false
 		}
 	}
@@ -146,14 +154,20 @@ func (ix filterIndex) termsOf(t *testing.T, value []byte) [][]fieldKey {
 	return terms
 }
 
-// filter returns the keys of the records that match, each at its first matching term.
-func (ix filterIndex) filter(t *testing.T, records []request.Entry, o request.ScanOptions) (keys []string) {
+// filter returns the keys of the records that match, each at its first matching term. From the cluster's format level
+// NumberSpellings on, the fields that the query has fixed do not affect the order.
+func (ix filterIndex) filter(t *testing.T, records []request.Entry, o request.ScanOptions, format int) (keys []string) {
 	t.Helper()
+	ignored := 0
+	if format >= formatlevel.NumberSpellings {
+		ignored = len(o.Query.Equal)
+	}
+
 	var rows [][]fieldKey
 	for _, record := range records {
 		for _, term := range ix.termsOf(t, record.Value.Latest()) {
 			if ix.matches(o.Query, term) {
-				rows = append(rows, append(term, fieldKey{text: record.Key}))
+				rows = append(rows, append(term[ignored:], fieldKey{text: record.Key}))
 			}
 		}
 	}
@@ -171,10 +185,10 @@ func (ix filterIndex) filter(t *testing.T, records []request.Entry, o request.Sc
 }
 
 // drawQuery returns a valid query with string conditions, as HTTP sends them.
-func (ix filterIndex) drawQuery(rng *rand.Rand, name string) *request.Query {
+func (ix filterIndex) drawQuery(rng *rand.Rand, values []string, name string) *request.Query {
 	drawText := func(position int) string {
 		for {
-			if value := fieldValues[rng.IntN(len(fieldValues))]; ix.keyOf(position, value).isPresent {
+			if value := values[rng.IntN(len(values))]; ix.keyOf(position, value).isPresent {
 				return strings.Trim(value, `"`)
 			}
 		}
@@ -203,33 +217,54 @@ func (ix filterIndex) drawQuery(rng *rand.Rand, name string) *request.Query {
 }
 
 // drawRecord returns a record with the fields a and b, and the array c.
-func drawRecord(rng *rand.Rand) []byte {
+func drawRecord(rng *rand.Rand, values []string) []byte {
 	var fields, elements []string
 	for _, name := range []string{"a", "b"} {
-		if value := fieldValues[rng.IntN(len(fieldValues))]; value != "" {
+		if value := values[rng.IntN(len(values))]; value != "" {
 			fields = append(fields, fmt.Sprintf("%q:%s", name, value))
 		}
 	}
 	for range rng.IntN(4) {
-		elements = append(elements, cmp.Or(fieldValues[rng.IntN(len(fieldValues))], "null"))
+		elements = append(elements, cmp.Or(values[rng.IntN(len(values))], "null"))
 	}
 	return fmt.Appendf(nil, "{%s}", strings.Join(append(fields, `"c":[`+strings.Join(elements, ",")+"]"), ","))
 }
 
-// Every query equals a filter over a scan, for records with missing, null and mistyped fields, under the rules of both
-// levels, and in pages that different nodes serve.
+// Every query equals a filter over a scan, for records with missing, null and mistyped fields, under the rules of each
+// level, and in pages that different nodes serve.
 func TestQuery_EqualsFilterOverScan(t *testing.T) {
-	indexes := []filterIndex{
-		{[]string{"a"}, formatlevel.CompleteIndexes},
-		{[]string{"a", "b", "c/*"}, formatlevel.CompleteIndexes},
-		{[]string{"a", "b:number"}, formatlevel.CompleteIndexes},
-		{[]string{"c/*", "b:time", "a"}, formatlevel.CompleteIndexes},
-		{[]string{"a:number", "c/*:number"}, formatlevel.CompleteIndexes},
-		{[]string{"a", "b"}, formatlevel.TimeLayouts},
-		{[]string{"c/*", "b:number"}, formatlevel.TimeLayouts},
+	indexesAt := func(level int) []filterIndex {
+		return []filterIndex{
+			{[]string{"a"}, level},
+			{[]string{"a", "b", "c/*"}, level},
+			{[]string{"a", "b:number"}, level},
+			{[]string{"c/*", "b:time", "a"}, level},
+			{[]string{"a:number", "c/*:number"}, level},
+			{[]string{"a", "b", "c/*"}, formatlevel.CompleteIndexes},
+			{[]string{"a", "b"}, formatlevel.TimeLayouts},
+			{[]string{"c/*", "b:number"}, formatlevel.TimeLayouts},
+		}
 	}
 
+	for _, c := range []struct {
+		name          string
+		values        []string
+		format, level int // of the cluster, and of most indexes
+		queries       int
+	}{
+		{"all values", fieldValues, ring.Level, formatlevel.NumberSpellings, 300 + seeds.Count(t, 3000)},
+		{"spellings", spelledValues, ring.Level, formatlevel.NumberSpellings, seeds.Count(t, 1000)},
+		{"spellings in existing indexes", spelledValues, ring.Level, formatlevel.CompleteIndexes, seeds.Count(t, 1000)},
+		{"before the rise", slices.Concat(fieldValues, spelledValues), ring.MinLevel, formatlevel.CompleteIndexes, seeds.Count(t, 1500)},
+	} {
+		t.Run(c.name, func(t *testing.T) { compareQueriesWithFilter(t, c.format, indexesAt(c.level), c.values, c.queries) })
+	}
+}
+
+func compareQueriesWithFilter(t *testing.T, format int, indexes []filterIndex, values []string, queries int) {
+	t.Helper()
 	nodetest.Run(t, 3, func(t *testing.T, c *nodetest.Cluster) {
+		setFormat(t, c, format)
 		seed := seeds.Next(t)
 		t.Logf("seed %d", seed)
 		rng := rand.New(rand.NewPCG(seed, 11))
@@ -244,7 +279,7 @@ func TestQuery_EqualsFilterOverScan(t *testing.T) {
 					must.Get(n.CreateIndexAtLevel(t.Context(), "b", fmt.Sprint(j), ix.level, ix.fields...))(t)
 				}
 			}
-			must.Get(n.Put(t.Context(), "b", fmt.Sprint("k", rng.IntN(writes)), drawRecord(rng), request.WriteOptions{W: request.All}))(t)
+			must.Get(n.Put(t.Context(), "b", fmt.Sprint("k", rng.IntN(writes)), drawRecord(rng, values), request.WriteOptions{W: request.All}))(t)
 		}
 		time.Sleep(10 * time.Second)
 
@@ -254,12 +289,12 @@ func TestQuery_EqualsFilterOverScan(t *testing.T) {
 			records = append(records, entry)
 		}
 
-		queries, listed := 300+seeds.Count(t, 3000), 0
+		listed := 0
 		for range queries {
 			i := rng.IntN(len(indexes))
-			o := request.ScanOptions{Query: indexes[i].drawQuery(rng, fmt.Sprint(i)), Reverse: rng.IntN(2) == 0}
+			o := request.ScanOptions{Query: indexes[i].drawQuery(rng, values, fmt.Sprint(i)), Reverse: rng.IntN(2) == 0}
 			got := must.Get(queryPages(t, c.Nodes, o, 1+rng.IntN(60)))(t)
-			if want := indexes[i].filter(t, records, o); !slices.Equal(got, want) {
+			if want := indexes[i].filter(t, records, o, format); !slices.Equal(got, want) {
 				t.Fatalf("%v, %+v, reverse %t:\ngot  %v\nwant %v", indexes[i], *o.Query, o.Reverse, got, want)
 			}
 			listed += len(got)
