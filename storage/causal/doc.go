@@ -150,6 +150,11 @@
 // TestSearch_Counters of replication/internal/datapath/write checks the invariant in every short schedule, and
 // TestCounters_RandomSchedules in long random ones.
 //
+// # The contexts of documents
+//
+// The context of a document also describes the JSON that its client knows (fingerprint.go), and that of a receipt covers the
+// client's own puts (own_puts.go). Package document has the rule that uses both.
+//
 // # Encoding
 //
 // Objects are encoded as follows, on disk and between nodes. n| is a uvarint length prefix, and numbers without a size

@@ -25,7 +25,7 @@ func (r *testReplica) deleteDocument() {
 	dot, ts, _ := r.nextDot()
 	resets, _ := r.o.ResetCounters(r.o.Siblings, nil) // only a context can be too old
 	write := causal.Write{Dot: dot, Stamp: ts, Op: causal.OpID{1: 255}, Policy: causal.Merge, Generation: 1, Tombstone: true, Resets: resets}
-	r.o = RecordDelete(r.o, r.o.Put(write), &write, 0)
+	r.o = RecordDelete(r.o, r.o.Put(write), &write, ReadState{}, 0)
 }
 
 // applyOnBoth starts two replicas from the same document, and applies the same write to each.

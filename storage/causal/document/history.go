@@ -18,6 +18,7 @@ type editLog struct {
 	elements  []causal.ReplacedEntry // the elements that were removed from registers
 	cut       []entry                // of the counters that outlast a reset, the parts that it has cancelled
 	removals  map[path]bool          // the subtrees whose entries are removed finally; see causal.ReplacedEntry.IsFinal
+	context   causal.ContextTag      // set if the history must record the write's context; see ErrNoChange
 }
 
 // noteRemoval records that the write is meant to remove what it does at or below p.
@@ -84,9 +85,12 @@ func (w *Writer) deriveFrom(e, old *entry) {
 }
 
 // RecordDelete returns next, which the given delete has made of the document before, with the deleted entries in its history.
-// now is in Unix milliseconds.
-func RecordDelete(before, next *causal.Object, write *causal.Write, now int64) *causal.Object {
+// read is zero for a delete without a context, and now is in Unix milliseconds.
+func RecordDelete(before, next *causal.Object, write *causal.Write, read ReadState, now int64) *causal.Object {
 	w := &Writer{stored: before, log: &editLog{removals: map[path]bool{"": true}}}
+	if read.Description != nil && !read.IsCurrent {
+		w.log.context = read.Context.Tag()
+	}
 	if write.Resets != nil && write.Seen != nil {
 		w.Seen = &write.Seen.Context
 		w.resetCounters = &before.Siblings
@@ -121,13 +125,17 @@ func recordReplaced(before, next *causal.Object, write *causal.Write, log *editL
 			n.entries = append(n.entries, e)
 		}
 	}
-	if gone.root.isEmpty() {
-		return next
-	}
 
-	r := recorder{log: log, records: log.elements, lifetimes: before.Lifetimes(), now: now}
-	r.noteDerived(next)
-	gone.root.forEachNode(r.recordNode)
+	r := recorder{log: log, now: now}
+	if !gone.root.isEmpty() {
+		r.records = log.elements
+		r.lifetimes = before.Lifetimes()
+		r.noteDerived(next)
+		gone.root.forEachNode(r.recordNode)
+	}
+	if log.context != 0 {
+		r.records = append(r.records, log.context.Record(write))
+	}
 	for i := range r.records {
 		r.records[i].By = write.Dot
 		r.records[i].At = write.Stamp
@@ -181,7 +189,7 @@ func (r *recorder) recordNode(n *node) {
 			record.Kind = causal.ReplacedMember
 		}
 
-		// A put must not be compared with a value that had expired. If its client has read that, the checksums reject the put.
+		// A put must not be compared with a value that had expired. If its client has read that, it may be rejected.
 		isExpired := causal.IsExpired(r.lifetimes.EntryExpiry(&e.Sibling), r.now)
 		if !isExpired {
 			record.Hash = hashValue(n.path, value)
@@ -194,6 +202,15 @@ func (r *recorder) recordNode(n *node) {
 			r.records = append(r.records, record)
 		}
 	}
+}
+
+// sumCounters returns the sum of those entries that are counters, modulo 2^64.
+func sumCounters(entries []entry) int64 {
+	counters := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return !e.isCounter() })
+	if len(counters) == 1 && counters[0].ContentType == kindCounter { // a fold can list an increment twice
+		return counters[0].sum
+	}
+	return (&node{entries: counters}).counterTotal().Int64()
 }
 
 // intersectParts removes from the elements of register r those that concurrent writes have removed from the same array.

@@ -90,8 +90,8 @@ func (n *numberSearch) extend(history []numberState, depth int) {
 func (n *numberSearch) checkPuts(history []numberState) {
 	last := history[len(history)-1]
 	for seen, read := range history {
-		// Only a put whose client has read an increment that is now cancelled may be rejected.
-		mayReject := slices.ContainsFunc(read.model, func(part numberPart) bool { return !part.isRegister && !slices.Contains(last.model, part) })
+		// Only a put of level 11 whose client has read an increment that is now cancelled may be rejected.
+		mayReject := last.isLevel11 && slices.ContainsFunc(read.model, func(part numberPart) bool { return !part.isRegister && !slices.Contains(last.model, part) })
 
 		for _, value := range []float64{1, 2, 3, 4} {
 			want := last.model
@@ -118,16 +118,20 @@ func describeSteps(history []numberState) string {
 	return strings.Join(steps, "; ")
 }
 
-// A put with a context sets a number if and only if it differs from the one that its client has read, or else is rejected.
+// A put with a context sets a number if and only if it differs from the one that its client has read.
 func TestSearch_PutsOfNumbers(t *testing.T) {
 	skipUnlessLong(t)
+	searchNumbers(t, snapshot{actor: 1})
+}
+
+func searchNumbers(t *testing.T, empty snapshot) {
 	depth := 4
 	if statespace.Depth() != statespace.Quick {
 		depth = 5
 	}
 
 	n := &numberSearch{t: t}
-	first := snapshot{actor: 1}.mustWrite(t, `{"set":{"k":0}}`)
+	first := empty.mustWrite(t, `{"set":{"k":0}}`)
 	n.extend([]numberState{{snapshot: first, held: first.read()}}, depth)
 	n.report(20)
 }
@@ -226,7 +230,7 @@ func (n *numberSearch) extendSplit(h splitHistory, depth int) {
 func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int, read splitRead) {
 	current := merged.model(h.parts)
 	wasRead := read.model(h.parts)
-	mayReject := slices.ContainsFunc(wasRead, func(part numberPart) bool { return !part.isRegister && !slices.Contains(current, part) })
+	mayReject := merged.isLevel11 && slices.ContainsFunc(wasRead, func(part numberPart) bool { return !part.isRegister && !slices.Contains(current, part) })
 	hasReadIncrement := slices.ContainsFunc(wasRead, func(part numberPart) bool { return !part.isRegister })
 
 	// Some encoders write every number with a fraction.
@@ -257,6 +261,10 @@ func (n *numberSearch) checkSplitPuts(h splitHistory, merged splitNumber, i int,
 // The same holds if both sides of a network partition have written the number, and the client has read only some of their resets.
 func TestSearch_PutsOfNumbersAfterPartition(t *testing.T) {
 	skipUnlessLong(t)
+	searchSplitNumbers(t, snapshot{actor: 1})
+}
+
+func searchSplitNumbers(t *testing.T, first snapshot) {
 	depth := 3
 	if statespace.Depth() != statespace.Quick {
 		depth = 4
@@ -266,7 +274,7 @@ func TestSearch_PutsOfNumbersAfterPartition(t *testing.T) {
 	n := &numberSearch{t: t}
 	increment, set := splitNumberWrites[0], splitNumberWrites[2]
 	empty := splitHistory{}
-	empty.sides[0].snapshot = snapshot{actor: 1}.mustWrite(t, `{"set":{"k":0}}`)
+	empty.sides[0].snapshot = first.mustWrite(t, `{"set":{"k":0}}`)
 	for _, h := range []splitHistory{empty, empty.after(t, 0, set.text, set.adds)} {
 		h = h.after(t, 0, increment.text, increment.adds)
 		h.sides[1] = h.sides[0]

@@ -245,9 +245,7 @@ func (w *counterWorld) putBack(n int) bool {
 // addContext reports false if the coordinator would first fetch what the client has read, which is a step of its own.
 func (w *counterWorld) addContext(n int, req *writeRequest, read *counterCopy) bool {
 	req.clientContext = new(read.object.Seen())
-	if read.object != nil {
-		req.clientContext.Summary = document.Summarize(read.object, read.object.Live(0))
-	}
+	req.clientContext.Description = describeRead(read.object, 0)
 
 	stored := w.nodes[n].object
 	if !req.needsSeenEntries() || req.findsSeenEntries(stored, w.now.UnixMilli()) {

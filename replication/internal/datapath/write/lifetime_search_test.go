@@ -12,8 +12,8 @@ import (
 )
 
 // These tests search every short history of one key's writes, expiries, renewals, repairs, hints and GC rounds, on three
-// replicas and a fallback. They require that expiry and collection never lose or revive a write, and allow one exception,
-// mistakesCollectionForGap. lifetime_check_test.go has the properties.
+// replicas and a fallback. They require that expiry and collection never lose or revive a write.
+// lifetime_check_test.go has the properties.
 //
 // A step runs the product's decisions: a mutation with its follow-up or its proposal, an acceptor's vote, all of packages
 // causal and document, and the choice, the digest and the result of a gc.Task.

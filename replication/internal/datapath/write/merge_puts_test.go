@@ -25,7 +25,7 @@ func putDocument(t *testing.T, n *nodetest.Node, key storage.Key, value string, 
 }
 
 // A put with a context changes the field a, and leaves alone what another client has written since its read. Its receipt has
-// no context, because its client does not know the result.
+// no ETag, because its client does not know the result.
 func TestMerge_PutKeepsLaterWrites(t *testing.T) {
 	const first = `{"set":{"a":1,"b":1,"list":[1,2]},"add":{"tags":["x","y"]},"inc":{"n":60}}`
 	for other, want := range map[string]string{
@@ -50,8 +50,8 @@ func TestMerge_PutKeepsLaterWrites(t *testing.T) {
 					must.Do(t, p[2].MergeUpdate(t, key, other, request.WriteOptions{}))
 				}
 
-				if receipt := putDocument(t, p[1], key, `{"a":2,"b":1,"list":[1,2],"n":60,"tags":["x","y"]}`, read); receipt.Context != "" {
-					t.Error("the receipt has a context")
+				if receipt := putDocument(t, p[1], key, `{"a":2,"b":1,"list":[1,2],"n":60,"tags":["x","y"]}`, read); receipt.ETag != "" {
+					t.Error("the receipt has an ETag")
 				}
 				p[0].ExpectValues(t, key, want)
 			})
@@ -59,8 +59,9 @@ func TestMerge_PutKeepsLaterWrites(t *testing.T) {
 	}
 }
 
-// A put fails if the history no longer reaches back to its read, because of later writes or of GC. A new read's succeeds.
-func TestMerge_PutBeyondHistory(t *testing.T) {
+// afterHistoryIsLost reads {"a":1,"b":1} and drops b. It calls f once the history no longer shows that, because of later writes
+// or of GC. prepare precedes all this.
+func afterHistoryIsLost(t *testing.T, prepare func(*testing.T, *nodetest.Cluster), f func(d storedDocument, read request.Context)) {
 	for name, forget := range map[string]func(*testing.T, *nodetest.Cluster, storage.Key){
 		"evicted": func(t *testing.T, c *nodetest.Cluster, key storage.Key) {
 			for range causal.MaxReplaced {
@@ -82,20 +83,22 @@ func TestMerge_PutBeyondHistory(t *testing.T) {
 				must.SkipUnlessLong(t)
 			}
 			nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+				prepare(t, c)
 				putDocument(t, p[0], key, `{"a":1,"b":1}`, request.WriteOptions{})
 				read := readContext(t, p[0], key)
 				must.Do(t, p[0].MergeUpdate(t, key, `{"drop":["b"]}`, request.WriteOptions{W: request.All}))
 				forget(t, c, key)
-
-				if _, err := p[1].Put(t.Context(), key.Bucket, key.Key, []byte(`{"a":2,"b":1}`), read); !errors.Is(err, request.ErrPrecondition) {
-					t.Errorf("the put returned %v", err)
-				}
-				p[0].ExpectValues(t, key, `{"a":1}`)
-				putDocument(t, p[1], key, `{"a":2,"b":1}`, readContext(t, p[1], key))
-				p[0].ExpectValues(t, key, `{"a":2,"b":1}`)
+				f(storedDocument{t, p[1], key}, read.Context)
 			})
 		})
 	}
+}
+
+// A put does not need the history to leave a removed field alone.
+func TestMerge_PutBeyondHistory(t *testing.T) {
+	afterHistoryIsLost(t, func(*testing.T, *nodetest.Cluster) {}, func(d storedDocument, read request.Context) {
+		d.save(`{"a":2,"b":1}`, read, `{"a":2}`)
+	})
 }
 
 // inPartition stores a document on five nodes, and then separates the first primary and a fallback from the others. It runs
@@ -147,17 +150,26 @@ func TestMerge_RemovalsAndPutsInPartition(t *testing.T) {
 	}
 }
 
-// A client reads on one side of a network partition, and gives a field the value that it still has on the other. That put
-// keeps the field, but does not undo the removal of another that has followed its read.
+// A client reads on one side of a network partition, and gives a field the value that it still has on the other. If it has read
+// the field's removal, that put keeps the field, but does not undo the removal of another that has followed its read. If it has
+// read another value, the put is rejected, because it could not replace that.
 func TestMerge_PutWithContextOnStaleReplica(t *testing.T) {
-	for _, missed := range []string{`{"set":{"f":2}}`, `{"drop":["f"]}`} {
+	for missed, tc := range map[string]struct {
+		want    string
+		wantErr error
+	}{
+		`{"drop":["f"]}`:  {`{"f":1}`, nil},
+		`{"set":{"f":2}}`: {`{"f":2}`, request.ErrPrecondition},
+	} {
 		t.Run(fmt.Sprint("after ", missed), func(t *testing.T) {
-			inPartition(t, `{"f":1,"g":1}`, `{"f":1}`, func(t *testing.T, key storage.Key, one, other *nodetest.Node) {
+			inPartition(t, `{"f":1,"g":1}`, tc.want, func(t *testing.T, key storage.Key, one, other *nodetest.Node) {
 				must.Do(t, one.MergeUpdate(t, key, missed, request.WriteOptions{}))
 				read := readContext(t, one, key)
 				must.Do(t, one.MergeUpdate(t, key, `{"drop":["g"]}`, request.WriteOptions{}))
 				time.Sleep(10 * time.Millisecond)
-				putDocument(t, other, key, `{"f":1,"g":1}`, read)
+				if _, err := other.Put(t.Context(), key.Bucket, key.Key, []byte(`{"f":1,"g":1}`), read); !errors.Is(err, tc.wantErr) {
+					t.Errorf("the put returned %v, want %v", err, tc.wantErr)
+				}
 			})
 		})
 	}

@@ -1,7 +1,6 @@
 package write_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -9,44 +8,24 @@ import (
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage"
 )
 
-// putRejectedUntilNewRead expects a put with the given context to fail, and the same put to succeed after a new read.
-func putRejectedUntilNewRead(t *testing.T, n *nodetest.Node, key storage.Key, value string, read request.WriteOptions) {
-	t.Helper()
-	if _, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(value), read); !errors.Is(err, request.ErrPrecondition) {
-		t.Errorf("the put returned %v", err)
-	}
-	putDocument(t, n, key, value, readContext(t, n, key))
-	n.ExpectValues(t, key, value)
-}
-
-// A put is rejected if a part of its read has expired since. It would otherwise take a changed number for the one that its
-// client has read, or make an element permanent. What had expired before the read does not matter.
+// A put is compared with its read although a part of that has expired since. It writes a number that differs from the one that
+// its client has read, makes no expired element permanent, and is rejected if it changes the set that had one.
 func TestMerge_PutAfterExpiry(t *testing.T) {
-	for name, tc := range map[string]struct{ first, expiring, put string }{
-		"counter": {`{"set":{"n":10}}`, `{"inc":{"n":5},"ttl":{"n":"1s"}}`, `{"n":10}`},
-		"element": {`{"set":{"n":10}}`, `{"add":{"s":["m"]},"ttl":{"s":"1s"}}`, `{"n":11,"s":["m"]}`},
-	} {
-		t.Run(name, func(t *testing.T) {
-			nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, _ *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
-				must.Do(t, p[0].MergeUpdate(t, key, tc.first, request.WriteOptions{}))
-				must.Do(t, p[0].MergeUpdate(t, key, tc.expiring, request.WriteOptions{}))
-				before := readContext(t, p[1], key)
-				time.Sleep(2 * time.Second)
-				after := readContext(t, p[1], key)
+	runWithDocument(t, func(_ *testing.T, d storedDocument) {
+		d.update(`{"set":{"n":10}}`, `{"add":{"s":["m"]},"inc":{"n":5},"ttl":{"n":"1s","s":"1s"}}`)
+		before := d.read()
+		time.Sleep(2 * time.Second)
 
-				putDocument(t, p[2], key, `{"n":0}`, after)
-				putDocument(t, p[1], key, `{"b":1,"n":10}`, after)
-				p[0].ExpectValues(t, key, `{"b":1,"n":0}`)
-				putRejectedUntilNewRead(t, p[1], key, tc.put, before)
-			})
-		})
-	}
+		d.save(`{"n":0}`, d.read(), `{"n":0}`)
+		d.save(`{"b":1,"n":15,"s":["m"]}`, before, `{"b":1,"n":0}`)
+		d.save(`{"n":10,"s":["m"]}`, before, `{"b":1,"n":10}`)
+		d.expectRejected(`{"n":15,"s":["m","v"]}`, before)
+	})
 }
 
-// A counter hides an older string, and others then drop both. The history does not show which of the two a client has read.
+// A counter hides an older string, and others then drop both. A put of that string is a change.
 func TestMerge_PutOfHiddenValue(t *testing.T) {
 	nodetest.Run(t, 5, func(t *testing.T, c *nodetest.Cluster) {
 		key, p := c.CreateBucketAndKey(t, ring.PolicyMerge)
@@ -64,6 +43,6 @@ func TestMerge_PutOfHiddenValue(t *testing.T) {
 
 		read := readContext(t, p[2], key)
 		must.Do(t, p[0].MergeUpdate(t, key, `{"drop":["n"]}`, request.WriteOptions{}))
-		putRejectedUntilNewRead(t, p[2], key, `{"k":0,"n":"none"}`, read)
+		storedDocument{t, p[2], key}.save(`{"k":0,"n":"none"}`, read.Context, `{"k":0,"n":"none"}`)
 	})
 }

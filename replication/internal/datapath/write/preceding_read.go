@@ -156,10 +156,21 @@ func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causa
 }
 
 // needsSeenEntries reports whether the coordinator must have the entries of a document that the client has read. An update can
-// remove only those that it has. A put or delete removes others by its context, but needs the sums of counters to reset them,
-// which a matching ETag implies.
+// remove only those that it has. A delete removes others by its version vector, but that lacks the client's own puts, and the
+// sums of the counters that it resets. A matching ETag implies all of these.
+//
+// A put whose context has a description needs none, because package document rejects the changes that it cannot apply.
 func (req *writeRequest) needsSeenEntries() bool {
-	return req.clientContext != nil && (req.update != nil || req.clientContext.HasCounters && !req.namesVersion())
+	seen := req.clientContext
+	switch {
+	case seen == nil:
+		return false
+	case req.update != nil:
+		return true
+	case req.namesVersion(), !req.isDelete() && seen.Description != nil:
+		return false
+	}
+	return seen.HasCounters || seen.Context.HasOwnPuts()
 }
 
 // fetchSeenCounters is fetchSeenVersions for a put or delete, whose preceding read returns nil if it has read nothing.

@@ -2,14 +2,17 @@ package document
 
 import (
 	"cmp"
-	"errors"
+	"fmt"
 	"math"
 	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// A put with a causal context is a three-way merge of its value, the document that its client has read, and the current one.
+// The files level11*.go serve the contexts that have no causal.Description, because a cluster has issued them below format level
+// 12. Nothing else depends on them but newBaseline and read.ContextToken.
+//
+// A put with such a context is a three-way merge of its value, the document that its client has read, and the current one.
 // It keeps this invariant:
 //
 //	A put writes no field or element that its client has left as it read it.
@@ -18,23 +21,46 @@ import (
 // replaced by a write that the context does not cover. node.replaceObject compares the put with the former, and this file with
 // the hashes of the latter in the history. The checksum in the context shows that together they are the whole read, and the put
 // is rejected otherwise. The same comparison would succeed for a value that the client has not read, so only the records of
-// entries that the context covers are used, and none whose replacement it covers too. read_sums.go does the same for counters.
+// entries that the context covers are used, and none whose replacement it covers too. level11_sums.go does the same for counters.
 //
 // The converse, that a put writes whatever its client has changed, needs those entries to determine what the read has shown. The
 // checksums therefore cover only live entries, and no longer match once one of them has expired. A read in which a value hid one
 // of another type is ambiguous, and a put with its context uses no records: it is rejected if there are any.
-//
-// A coordinator that has missed a part of the read cannot complete it. To reject the put would keep a client from changing
-// sides in a network partition, so it writes the fields that it lacks, and those that it has again (see Writer.rewrite).
 
-// ErrOldContext means that a node cannot determine which fields a put has changed.
-var ErrOldContext = errors.New("the document has changed too much, or a part of it has expired, since the read that returned the context")
+var errBeyondHistory = fmt.Errorf("%w: the document has changed too much, a part of it has expired, or this node lacks a part", ErrOldContext)
 
-// ReadState is what the coordinator of a put knows of its client's read.
-type ReadState struct {
-	Summary causal.Summary
-	// IsMissing means that the coordinator may lack writes that the client has read, other than those that GC has collected.
-	IsMissing bool
+// historyBaseline is the baseline of a put whose context has no description.
+type historyBaseline struct {
+	w       *Writer
+	summary causal.Summary
+
+	replaced   map[uint64][]causal.ReplacedEntry // by path, what others have replaced since the read
+	resetSums  pathSums                          // what they have cancelled of the counters in that read
+	hasAllSums bool                              // the context confirms resetSums
+
+	// The latest of the own expiries of the entries that remain of the read, and of all entries.
+	remainingExpiry, storedExpiry int64
+}
+
+// newHistoryBaseline reconstructs the read of a put's client. seen is what remains of that read in the document d.
+func newHistoryBaseline(w *Writer, d, seen *Document) (*historyBaseline, error) {
+	b := &historyBaseline{w: w, summary: w.Read.Summary, remainingExpiry: seen.latestExpiry(), storedExpiry: d.latestExpiry()}
+	hasRead := w.stored != nil && w.stored.Context.Includes(w.Read.Context)
+	isMissing := !hasRead && !w.Read.MayBeCollected
+
+	// A read that has found no document has no summary. The entries that this replica still has may have been deleted.
+	if isMissing && b.summary == (causal.Summary{}) {
+		w.RewritesBefore = math.MaxUint64
+	}
+
+	// An ETag that matches shows that no field has changed, whatever has become of the expired ones.
+	if w.Read.IsCurrent && !isMissing {
+		b.summary = causal.Summary{}
+	}
+
+	err := b.loadReplaced(seen)
+	d.dropExpired(w)
+	return b, err
 }
 
 // Summarize returns the summary of a read of the document o, given its live entries.
@@ -76,21 +102,19 @@ func (n *node) isAmbiguous() bool {
 }
 
 // loadReplaced finds the entries that others have replaced since the read of a put's client. seen is what remains of that read.
-func (w *Writer) loadReplaced(seen *Document) error {
-	if w.Seen == nil {
-		return nil
-	}
+func (b *historyBaseline) loadReplaced(seen *Document) error {
+	w := b.w
 
 	// If the whole document has expired and nothing else has happened to it, the put begins a new one.
 	live := w.stored.Live(w.Now)
-	if w.stored != nil && len(live) == 0 && Summarize(w.stored, w.stored.Live(0)) == w.Read.Summary {
+	if w.stored != nil && len(live) == 0 && Summarize(w.stored, w.stored.Live(0)) == b.summary {
 		return nil
 	}
 
-	read := &causal.Seen{Context: *w.Seen, Summary: w.Read.Summary}
+	read := &causal.Seen{Context: *w.Seen, Summary: b.summary}
 	records := w.stored.ReplacedSince(*w.Seen)
 	counters := slices.DeleteFunc(slices.Clone(records), func(r causal.ReplacedEntry) bool { return !isCounterRecord(r) })
-	w.resetSums, w.hasAllSums = w.findResetSums(seen, counters)
+	b.resetSums, b.hasAllSums = b.findResetSums(seen, counters)
 
 	hasAllEntries := w.stored.AccountsFor(read, live, nil)
 	if hasAllEntries {
@@ -101,41 +125,56 @@ func (w *Writer) loadReplaced(seen *Document) error {
 	}
 
 	switch {
-	case w.Read.Summary.IsAmbiguous && len(records) > 0:
-		return ErrOldContext
-	case hasAllEntries && w.hasAllSums:
-	case w.Read.IsMissing:
-		w.RewritesBefore = math.MaxUint64
-	case w.Read.Summary != causal.Summary{}:
-		return ErrOldContext
+	case b.summary.IsAmbiguous && len(records) > 0:
+		return errBeyondHistory
+	case hasAllEntries && b.hasAllSums:
+	case b.summary != causal.Summary{}:
+		return errBeyondHistory
 	}
 
-	w.replaced = make(map[uint64][]causal.ReplacedEntry)
+	b.replaced = make(map[uint64][]causal.ReplacedEntry)
 	for _, r := range records {
-		w.replaced[r.Path] = append(w.replaced[r.Path], r)
+		b.replaced[r.Path] = append(b.replaced[r.Path], r)
 	}
 	return nil
 }
 
+func (b *historyBaseline) isUnchanged(n, had *node, value []byte) bool {
+	if had.isUnchangedBy(value, b.w) && !b.hasLostPart(had, n.path, value) {
+		return true
+	}
+	return n.path != "" && b.isAsRead(had, n.path, value) // a put of {} creates a document that was deleted
+}
+
+func (b *historyBaseline) arrayToWrite(n, _ *node, array []byte) []byte {
+	return n.withoutRemovedElements(array, b.replaced[n.path.hash()], b.w.Renderer)
+}
+
+// changesExpiry lets a put without a TTL remove the expiries only if all stored fields have one, because others may have
+// replaced the permanent fields of the read.
+func (b *historyBaseline) changesExpiry(requested int64) bool {
+	return requested != b.remainingExpiry && (requested != 0 || b.storedExpiry != 0)
+}
+
 // hasLostPart reports whether a put has a value at or below a path where others have replaced a part of what its client has
 // read. had, which is what remains of that read, can then equal a value that the client has changed.
-func (w *Writer) hasLostPart(had *node, at path, value []byte) bool {
-	if w.Seen == nil || len(w.replaced) == 0 && w.hasAllSums {
+func (b *historyBaseline) hasLostPart(had *node, at path, value []byte) bool {
+	if len(b.replaced) == 0 && b.hasAllSums {
 		return false
 	}
 
 	if !isLeaf(value) {
 		for name, field := range children(value) {
-			if w.hasLostPart(cmp.Or(had.find(name), &node{}), at.childPath(name), field) {
+			if b.hasLostPart(cmp.Or(had.find(name), &node{}), at.childPath(name), field) {
 				return true
 			}
 		}
 		return false
 	}
 
-	records := w.replaced[at.hash()]
+	records := b.replaced[at.hash()]
 	if _, isWhole := wholeNumber(value); isWhole {
-		return w.hasLostPartOfNumber(had, at, records)
+		return b.hasLostPartOfNumber(had, at, records)
 	}
 
 	// The register that remains may have lost a conflict against the one that the client was shown.
@@ -147,39 +186,35 @@ func (w *Writer) hasLostPart(had *node, at path, value []byte) bool {
 
 // isAsRead reports whether a put has a field as its client read it, although others have replaced it or a part of it since.
 // had is what remains of that field.
-func (w *Writer) isAsRead(had *node, at path, value []byte) bool {
-	if len(w.replaced) == 0 || !isLeaf(value) {
+func (b *historyBaseline) isAsRead(had *node, at path, value []byte) bool {
+	if len(b.replaced) == 0 || !isLeaf(value) {
 		return false
 	}
-	records := w.replaced[at.hash()]
+	records := b.replaced[at.hash()]
 	if records == nil {
 		return false
 	}
 
-	var isAsRead bool
 	if typeOf(value) == typeArray {
-		isAsRead = w.isArrayAsRead(had, at, splitArray(value), records)
-	} else {
-		isAsRead = w.isScalarAsRead(had, at, value, records)
+		return b.isArrayAsRead(had, at, splitArray(value), records)
 	}
-	w.hasKeptChanges = w.hasKeptChanges || isAsRead
-	return isAsRead
+	return b.isScalarAsRead(had, at, value, records)
 }
 
 // isScalarAsRead is isAsRead for any value but an array.
-func (w *Writer) isScalarAsRead(had *node, at path, value []byte, records []causal.ReplacedEntry) bool {
+func (b *historyBaseline) isScalarAsRead(had *node, at path, value []byte, records []causal.ReplacedEntry) bool {
 	if typeOf(value) == typeObject && had.hasFields() { // the client has removed them all
 		return false
 	}
 
 	if number, isWhole := wholeNumber(value); isWhole {
-		return w.isNumberAsRead(had, at, number, records)
+		return b.isNumberAsRead(had, at, number, records)
 	}
-	return slices.Contains(w.shownRegisters(had, records), hashValue(at, value))
+	return slices.Contains(b.shownRegisters(had, records), hashValue(at, value))
 }
 
 // isArrayAsRead is isAsRead for an array, which a read assembles from a register and the members that follow it.
-func (w *Writer) isArrayAsRead(had *node, at path, elements [][]byte, records []causal.ReplacedEntry) bool {
+func (b *historyBaseline) isArrayAsRead(had *node, at path, elements [][]byte, records []causal.ReplacedEntry) bool {
 	isRemoved := func(element []byte) bool { return isRemovedElement(records, at, element) }
 
 	// The client has changed the array if it has left out a member that is still there.
@@ -194,7 +229,7 @@ func (w *Writer) isArrayAsRead(had *node, at path, elements [][]byte, records []
 	}
 
 	// If the register has been replaced, it must equal a prefix that only members follow.
-	if registers := w.shownRegisters(had, records); registers != nil {
+	if registers := b.shownRegisters(had, records); registers != nil {
 		isMember := newJSONSet(members).has
 		shortest := len(elements)
 		for shortest > 0 && (isMember(elements[shortest-1]) || isRemoved(elements[shortest-1])) {
@@ -215,20 +250,20 @@ func (w *Writer) isArrayAsRead(had *node, at path, elements [][]byte, records []
 	}
 
 	// Otherwise the array must equal what remains, apart from the members that are gone.
-	shown := newJSONSet(elementsOfNode(had, w.Renderer))
+	shown := newJSONSet(elementsOfNode(had, b.w.Renderer))
 	rest := slices.DeleteFunc(slices.Clone(elements), func(element []byte) bool { return isRemoved(element) && !shown.has(element) })
 	if len(rest) == 0 {
 		return len(elements) > 0 && had.isEmpty()
 	}
-	return len(rest) < len(elements) && equalJSON(had.appendJSON(nil, w.Renderer), joinArray(rest))
+	return len(rest) < len(elements) && equalJSON(had.appendJSON(nil, b.w.Renderer), joinArray(rest))
 }
 
 // shownRegisters returns the hashes of the register that the client has read at one path, if that has been replaced since. It
 // returns nil if the client has read a later register instead, which is still among the entries of had.
-func (w *Writer) shownRegisters(had *node, records []causal.ReplacedEntry) (hashes []uint32) {
+func (b *historyBaseline) shownRegisters(had *node, records []causal.ReplacedEntry) (hashes []uint32) {
 	var latest causal.Stamp
 	for i := range had.entries {
-		if e := &had.entries[i]; e.ContentType == kindRegister && w.stored.HasContentSeenBy(*w.Seen, &e.Sibling) {
+		if e := &had.entries[i]; e.ContentType == kindRegister && b.w.stored.HasContentSeenBy(*b.w.Seen, &e.Sibling) {
 			latest = max(latest, e.Stamp)
 		}
 	}
@@ -245,36 +280,3 @@ func (w *Writer) shownRegisters(had *node, records []causal.ReplacedEntry) (hash
 	}
 	return hashes
 }
-
-// withoutRemovedElements returns the value that a put writes at n. That is the given one, except that an array loses the
-// elements that the client has read and others have removed since.
-func (w *Writer) withoutRemovedElements(n *node, value []byte) []byte {
-	if len(w.replaced) == 0 || typeOf(value) != typeArray {
-		return value
-	}
-	records := w.replaced[n.path.hash()]
-	if records == nil {
-		return value
-	}
-
-	// A write that has replaced a member may have written the same element again.
-	shown := newJSONSet(elementsOfNode(n, w.Renderer))
-	elements := splitArray(value)
-	count := len(elements)
-	elements = slices.DeleteFunc(elements, func(element []byte) bool { return isRemovedElement(records, n.path, element) && !shown.has(element) })
-	w.hasKeptChanges = w.hasKeptChanges || len(elements) < count
-	return joinArray(elements)
-}
-
-func isRemovedElement(records []causal.ReplacedEntry, at path, element []byte) bool {
-	hash := hashValue(at, element)
-	return slices.ContainsFunc(records, func(r causal.ReplacedEntry) bool {
-		return r.Hash == hash && (r.Kind == causal.ReplacedElement || r.Kind == causal.ReplacedMember)
-	})
-}
-
-// elementsOfNode returns the elements of the array at n, even if a value of another type hides it.
-func elementsOfNode(n *node, r Renderer) [][]byte { return splitArray(n.appendArray(nil, r)) }
-
-// HasKeptChanges reports whether a put has left out a part of its value, because others have changed that since its read.
-func (w *Writer) HasKeptChanges() bool { return w.hasKeptChanges }

@@ -1,0 +1,101 @@
+package document
+
+import (
+	"bytes"
+	"hash/fnv"
+	"maps"
+	"slices"
+
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// This file describes, for a causal context, the JSON that a client knows after a read or a put. "Puts with a context" in the
+// package comment has the rule that uses the description.
+
+// Describe returns the description of a read, given its live entries and the JSON that ForReads has rendered from them. That
+// is nil for a read that has found no document.
+func Describe(live []causal.Sibling, shown []byte) *causal.Description {
+	return &causal.Description{Fields: causal.NewFingerprint(hashFields(shown)), Expiry: Expiry(nil, live)}
+}
+
+// A Put is a request that has stored a whole document.
+type Put struct {
+	Op     causal.OpID
+	Value  []byte       // a JSON object
+	Expiry int64        // Unix milliseconds; 0 means never
+	Seen   *causal.Seen // the client's context, if it has sent one
+}
+
+// Receipt returns the context with which the client continues from its value, and reports whether the document is exactly that
+// value. o is the object after the put or any later one, as a retry finds it, and live has its live entries.
+func (p Put) Receipt(o *causal.Object, live []causal.Sibling) (next causal.Seen, isExact bool) {
+	value := compactJSON(p.Value)
+	fields := hashFields(value)
+	shown, err := ForReads.Show(live) // a read reports the error
+	isExact = err == nil && (bytes.Equal(shown, value) || maps.Equal(hashFields(shown), fields))
+
+	// The entries that a put without a context has left in place are known only if nothing has changed since.
+	next.Context = causal.IncompleteContext()
+	if p.Seen != nil {
+		next = causal.Seen{Context: Knows(o, p.Seen.Context), Ops: p.Seen.Ops, HasCounters: p.Seen.HasCounters}
+	}
+	if !isExact || !next.Context.IsIncomplete() {
+		next.Context = next.Context.AfterPut(o, p.Op)
+	}
+
+	// A client that knows the whole document gets the context of a read, which ends the list of its puts.
+	expiry := p.Expiry
+	if isExact && (next.Context.IsIncomplete() || p.hasSameEntries(o, live, next.Context)) {
+		next = o.Seen()
+		expiry = Expiry(nil, live)
+	}
+
+	next.Description = &causal.Description{Fields: causal.NewFingerprint(fields), Expiry: expiry}
+	return next, isExact
+}
+
+// hasSameEntries reports whether the client's context covers all live entries, and o lacks none that the client knows. Below
+// format level 12, the put would have been rejected if it did.
+func (p Put) hasSameEntries(o *causal.Object, live []causal.Sibling, seen causal.Context) bool {
+	if slices.ContainsFunc(live, func(s causal.Sibling) bool { return !seen.Covers(s.Dot) }) {
+		return false
+	}
+	return p.Seen.Description == nil || o.HasEntriesOf(p.Seen)
+}
+
+// hashFields returns the hashes of the leaves of a compact object, which may be nil.
+func hashFields(object []byte) causal.HashSet {
+	hashes := make(causal.HashSet)
+	if object != nil {
+		new(fieldHasher).addFields(hashes, "", object)
+	}
+	return hashes
+}
+
+// A fieldHasher computes the members of a fingerprint. Clients hold these across upgrades, so they must never change, and
+// neither must canonicalEncoder. The zero value is ready to use.
+type fieldHasher struct{ encoder canonicalEncoder }
+
+func (h *fieldHasher) addFields(hashes causal.HashSet, at path, value []byte) {
+	if !isLeaf(value) {
+		for name, field := range maps.Collect(children(value)) { // of two fields with one name, the last counts
+			h.addFields(hashes, at.childPath(name), field)
+		}
+		return
+	}
+
+	hashes[h.hash(at, value)] = true
+	if value[0] == '[' {
+		hashes[hashAnyArray(at)] = true
+	}
+}
+
+// hash returns the hash of a leaf, which is the same for all spellings of its value.
+func (h *fieldHasher) hash(at path, value []byte) uint64 {
+	state := fnv.New64a()
+	_, _ = state.Write(h.encoder.encode(value)) // hash writes never fail
+	return causal.HashPair(causal.HashPair(at.hash(), 0), state.Sum64())
+}
+
+// hashAnyArray stands for any array at a path. It tells a put whether its client has changed an array, or has written a new one.
+func hashAnyArray(at path) uint64 { return causal.HashPair(at.hash(), 1) }
