@@ -31,6 +31,9 @@ func Create(ctx context.Context, admin Admin, name string, change wire.BucketCha
 		if err != nil || wanted == existing || wanted.Policy != existing.Policy || wanted.Linearizable != existing.Linearizable {
 			return wanted, err // SetBucket rejects a change of an immutable property
 		}
+		if wanted.TTLScope == ring.TTLScopeUnchosen { // only the TTL that implies it differs
+			wanted.TTLScope = existing.TTLScope
+		}
 		return existing, fmt.Errorf("%w: bucket %q has %s; change that with \"henge bucket set %s\", or use EnsureBucket",
 			request.ErrBucketExists, name, describeDifferences(wire.BucketOf(existing), wire.BucketOf(wanted)), name)
 	})
