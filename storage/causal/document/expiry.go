@@ -9,15 +9,24 @@ import (
 // Never is the Writer.Expiry of an update that removes the document's expiry, which 0 would keep.
 const Never = math.MaxInt64
 
-// Expiry returns the expiry that reads report for the document in o, given its live entries, or 0 for never. Without an
-// expiry entry, that is when the last entry expires.
-func Expiry(o *causal.Object, live []causal.Sibling) (last int64) {
-	lifetimes := o.Lifetimes()
-	for i := range live {
-		expiry := live[i].Expiry
-		if lifetimes != nil {
-			expiry = lifetimes.DocumentExpiry(&live[i])
-		}
+// Expiry returns the expiry that reads report for the document in o, given its live entries, or 0 for never. Unless the
+// document expires as a whole, that is when the last entry expires.
+func Expiry(o *causal.Object, live []causal.Sibling) int64 {
+	if expiresWhole(o, live) {
+		return WholeExpiry(o, live)
+	}
+	return lastExpiry(live, func(s *causal.Sibling) int64 { return s.Expiry })
+}
+
+// WholeExpiry returns when the document in o expires as a whole, given its live entries, or 0 if it does not.
+func WholeExpiry(o *causal.Object, live []causal.Sibling) int64 {
+	return lastExpiry(live, o.Lifetimes().DocumentExpiry)
+}
+
+// lastExpiry returns the latest expiry of the entries, or 0 if one of them has none.
+func lastExpiry(entries []causal.Sibling, expiryOf func(*causal.Sibling) int64) (last int64) {
+	for i := range entries {
+		expiry := expiryOf(&entries[i])
 		if expiry == 0 {
 			return 0
 		}
@@ -48,6 +57,7 @@ func (w *Writer) extendInheritedExpiry() {
 	switch {
 	case inherited != 0 && renewed > inherited:
 		w.documentExpiry = &renewed
+	case w.hasOnlyFieldExpiries: // the inherited expiry is not that of the expiry entry
 	case w.stored.Lifetimes() != nil:
 		// Copy the expiry entry. To set the same expiry again would undo a renewal that this replica has missed.
 		w.documentExpiry = nil
@@ -83,7 +93,7 @@ func (d *Document) newExpiryEntry(w *Writer, live []causal.Sibling) causal.Sibli
 	// Find when the document began, and when its expiry was set. A new document has had none since the key was deleted.
 	lifetimes := w.stored.Lifetimes()
 	since := w.Now
-	var setAt causal.Stamp
+	var setAt, basis causal.Stamp
 	for _, old := range siblingsOf(w.stored) {
 		isCurrent := !old.Tombstone && len(live) > 0 && !causal.IsExpired(lifetimes.EntryExpiry(&old), w.Now)
 		if isCurrent {
@@ -91,24 +101,38 @@ func (d *Document) newExpiryEntry(w *Writer, live []causal.Sibling) causal.Sibli
 		}
 		if isCurrent && old.ContentType == causal.ExpiryEntry || old.Tombstone && len(live) == 0 {
 			setAt = max(setAt, old.Stamp)
+			basis = max(basis, old.Basis())
 		}
 	}
 	s.SetWriteTime(since)
 
-	if w.documentExpiry != nil {
+	switch {
+	case w.Effect == ClearDocumentExpiry:
+	case w.documentExpiry != nil:
 		s.Expiry = *w.documentExpiry
-	} else {
+	default:
 		s.Stamp = setAt
 		s.Op = causal.OpID{} // a pin must not mistake setAt for the time of this operation
-		if lifetimes != nil {
-			s.Expiry = Expiry(w.stored, live)
-		}
+		s.Expiry = WholeExpiry(w.stored, live)
 	}
 
-	// An entry that was written while the clocks were ahead would pass for part of a later document.
+	switch {
+	case w.Effect == EffectOfScope && !hasBasis(w.stored):
+	case w.setsExpiryOutright():
+		s.SetBasis(s.Stamp)
+	case w.Effect == ReplaceSeenExpiry && len(live) == 0: // a delete may have been followed by a document that we have missed
+		s.SetBasis(0)
+	default:
+		s.SetBasis(basis)
+	}
+
+	// An entry without a write time is dated by its coordinator's clock. If that was ahead, the entry would pass for part of a
+	// later document, and if it is behind, for part of one that has expired.
 	d.root.forEachEntry(func(e *entry) {
 		if causal.IsExpired(s.Expiry, e.WriteTime()) {
 			w.renew(e, e.Expiry)
+		} else if !e.HasWriteTime() && causal.IsExpired(lifetimes.DocumentExpiry(&e.Sibling), w.Now) {
+			e.SetWriteTime(w.Now)
 		}
 	})
 	return s

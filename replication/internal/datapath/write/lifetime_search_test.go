@@ -300,7 +300,8 @@ func TestSearch_Folds(t *testing.T) { searchLifetimes(t, lifetimeScopes().folds)
 
 func TestSearch_Trims(t *testing.T) { searchLifetimes(t, lifetimeScopes().trims) }
 
-func searchLifetimes(t *testing.T, scopes []lifetimeScope) {
+// scopesAtDepth returns the scopes that this run searches, with their budgets.
+func scopesAtDepth(scopes []lifetimeScope) (selected []lifetimeScope) {
 	depth := statespace.Depth()
 	for _, sc := range scopes {
 		if depth == statespace.Quick && !sc.isQuick {
@@ -312,7 +313,13 @@ func searchLifetimes(t *testing.T, scopes []lifetimeScope) {
 		if depth == statespace.Deeper {
 			sc.budget.writes++
 		}
+		selected = append(selected, sc)
+	}
+	return selected
+}
 
+func searchLifetimes(t *testing.T, scopes []lifetimeScope) {
+	for _, sc := range scopesAtDepth(scopes) {
 		t.Run(sc.name, func(t *testing.T) {
 			t.Parallel()
 			s := newLifetimeSearch(t, sc)

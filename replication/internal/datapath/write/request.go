@@ -27,6 +27,7 @@ type writeRequest struct {
 	expiry        int64            // Unix milliseconds, or 0 for no expiry
 	clientContext *causal.Seen     // the client's causal context; if nil, the write replaces all of the coordinator's versions
 	atCoordinator bool             // see replication.AtCoordinator
+	hasTTLOfEdits bool             // the client has sent the expiry with an update that is more than a renewal
 
 	clientOpID string        // the operation ID (idempotency key) as the client sees it
 	opID       causal.OpID   // the operation ID as it is stored with the version, so that a retry is recognized
