@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal/document"
 )
 
 // This file combines the workers' small puts into batches, as a WAL combines commits: the puts that arrive while
@@ -43,7 +44,7 @@ func (o *ImportOptions) maxBatchSize() int {
 
 // fitsBatch reports whether t needs only a small put. The first records go alone, since they may have to create the bucket.
 func (im *importer) fitsBatch(t *importTask) bool {
-	isPlain := !t.Deleted && t.Siblings == nil && t.FieldExpiry == nil
+	isPlain := !t.Deleted && t.Siblings == nil && !document.HasExpiringFields(t.FieldExpiry)
 	isSmall := len(t.Value) <= request.MaxUnitValue && len(t.Meta) <= request.MaxMetaNames
 	usesBatches := im.opts.maxBatchSize() > 0 && t.number > int64(im.opts.Concurrency)
 	return usesBatches && isPlain && isSmall && !mayBeClaim(t.Record) && !im.expiresWithin(t.Record, maxClockLag)
