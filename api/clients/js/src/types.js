@@ -51,7 +51,7 @@
  * @property {'siblings' | 'lww' | 'merge'} [policy]
  * @property {boolean} [linearizable]
  * @property {Duration} [ttl] The default TTL, or "none".
- * @property {'field' | 'document'} [ttlScope] What expires in a merge bucket. With a ttl, the default is "document".
+ * @property {'auto' | 'field' | 'document'} [ttlScope] What expires in a merge bucket. The default is "auto".
  * @property {boolean} [changes] Enables the change feed.
  * @property {boolean} [expiries] Enables expiry events; requires changes.
  * @property {Quorum} [r]

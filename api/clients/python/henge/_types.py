@@ -37,7 +37,7 @@ class BucketSettings(TypedDict, total=False):
     policy: Literal["siblings", "lww", "merge"]
     linearizable: bool
     ttl: Duration  # the default TTL, or "none"
-    ttl_scope: Literal["field", "document"]  # what expires in a merge bucket; with a ttl, the default is "document"
+    ttl_scope: Literal["auto", "field", "document"]  # what expires in a merge bucket; the default is "auto"
     changes: bool  # enables the change feed
     expiries: bool  # enables expiry events; requires changes
     r: int | str
