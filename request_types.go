@@ -383,7 +383,7 @@ type BatchResult = request.BatchResult
 //	    Policy         string        // the conflict policy: "siblings", "lww" or "merge"; immutable
 //	    Linearizable   bool          // immutable; implies the policy lww and Strict
 //	    TTL            time.Duration // the default TTL, or request.NoTTL
-//	    TTLScope       string        // what expires in a merge bucket: "field", or "document", which is the default with a TTL
+//	    TTLScope       string        // what expires in a merge bucket: "auto", which is the default, "field" or "document"
 //	    Changes        bool          // enables the change feed
 //	    R, W           request.Count // the default quorums
 //	    Strict         bool          // quorums count only primaries

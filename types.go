@@ -58,8 +58,9 @@ const (
 	PolicyLWW      = ring.PolicyLWW      // the write with the latest timestamp wins
 	PolicyMerge    = ring.PolicyMerge    // JSON documents are merged field by field
 
+	TTLScopeAuto     = ring.TTLScopeAuto     // the default: the write and the document decide what expires
 	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately
-	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole; the default of a bucket with a TTL
+	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole
 )
 
 // Values of [Count] and [Switch].
