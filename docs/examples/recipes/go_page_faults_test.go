@@ -172,7 +172,7 @@ func testCart(t *testing.T, run *shopRun) {
 
 	// tryCheckout checks the cart out, and then looks up the orders of the lines that it had.
 	tryCheckout := func(node *henge.Node, order string) {
-		before, _, _ := readCart(ctx, node.Bucket("carts"), "alice") // after an error, there is nothing to look up
+		before, _ := readCart(ctx, node.Bucket("carts"), "alice") // after an error, there is nothing to look up
 		if err := checkOut(ctx, node.Bucket("carts"), node.Bucket("sales"), "alice", order); err != nil {
 			if run.inject == nil {
 				t.Errorf("checkout %s: %v", order, err)
