@@ -30,8 +30,8 @@ import (
 
 // The browser resolves these names to loopback.
 const (
-	foreignHost = "foreign.test"
-	trustedHost = "shop.test"
+	foreignHost = "foreign.example"
+	trustedHost = "shop.example"
 	// machineHost stands for the addresses of the machine to which a browser sends no Sec-Fetch-Site.
 	machineHost = "workstation"
 )
