@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/dev"
@@ -29,6 +30,7 @@ type devFlags struct {
 	dir      string
 	basePort int
 	level    logLevel
+	webHosts []string
 }
 
 func (a *app) devCommand() *cobra.Command {
@@ -55,6 +57,7 @@ With --secure, the cluster has a secret and uses TLS. The output shows how to co
 	flags.BoolVar(&f.secure, "secure", false, "create a cluster secret and use TLS")
 	flags.StringVar(&f.dir, "dir", "", "directory for the nodes' data and logs")
 	flags.IntVar(&f.basePort, "base-port", dev.DefaultBasePort, "HTTP port of the first node")
+	flags.StringSliceVar(&f.webHosts, "web-host", nil, "host besides localhost whose web pages may access the nodes, on any port; may be repeated")
 	flags.Var(&f.level, "log-level", "log level of the nodes: debug, info, warn or error")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
 	return cmd
@@ -64,13 +67,22 @@ func (a *app) runDev(cmd *cobra.Command, f *devFlags) error {
 	if f.nodes == 0 && cmd.Flags().Changed("nodes") {
 		return usageErrorf("--nodes is 0: want 1 to %d", dev.MaxNodes)
 	}
+
+	nodeArgs := []string{"--log-level", f.level.String(), "--local-gossip", "--web-host", "localhost"}
+	for _, host := range f.webHosts {
+		if err := api.CheckWebHost(host); err != nil {
+			return exit.With(exit.Usage, err)
+		}
+		nodeArgs = append(nodeArgs, "--web-host", host)
+	}
+
 	executable, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("cannot find the henge executable to start the nodes: %w", err)
 	}
 	opts := dev.Options{
 		Executable: executable, DisplayName: displayName(executable), Nodes: f.nodes, BasePort: f.basePort, Secure: f.secure,
-		ExtraArgs: []string{"--log-level", f.level.String(), "--local-gossip", "--web-host", "localhost"}, Environ: withoutHengeVars(a.environ), Out: a.std.out, JSON: a.format == output.JSON,
+		ExtraArgs: nodeArgs, Environ: withoutHengeVars(a.environ), Out: a.std.out, JSON: a.format == output.JSON,
 		IsTerminal: isTerminal(a.std.out),
 	}
 	opts.Dir, opts.Temporary, err = resolveDevDir(f.dir)
