@@ -122,6 +122,20 @@ func (m *Manager) CheckClient(ctx context.Context, remoteAddr string) error {
 // httptestAddr is the RemoteAddr that httptest.NewRequest sets.
 const httptestAddr = "192.0.2.1:1234"
 
+// httptestListener is the address of the in-memory network of httptest.NewTestServer, whose clients have the same IP
+// address. RFC 5737 reserves it for documentation.
+var httptestListener = netip.MustParseAddrPort("192.0.2.1:1000")
+
+// isHTTPTestConn reports whether the addresses are those of a connection on that network. A real server could have the
+// address too, so the client's must show that it is on the same machine.
+func isHTTPTestConn(local *net.TCPAddr, remoteAddr string) bool {
+	if local.AddrPort() != httptestListener {
+		return false
+	}
+	remote, err := netip.ParseAddrPort(remoteAddr)
+	return err == nil && remote.Addr() == httptestListener.Addr()
+}
+
 // isRemoteClient reports whether a request may have come from another machine.
 //
 // Middleware for reverse proxies replaces RemoteAddr with the text of a header, which a client can forge. The address at
@@ -130,7 +144,7 @@ func isRemoteClient(ctx context.Context, remoteAddr string) bool {
 	switch local := ctx.Value(http.LocalAddrContextKey).(type) {
 	case *net.TCPAddr:
 		if !local.IP.IsLoopback() {
-			return true
+			return !isHTTPTestConn(local, remoteAddr)
 		}
 	case nil:
 		if remoteAddr == httptestAddr {
