@@ -67,7 +67,7 @@ func TestProbes_NotJoined(t *testing.T) {
 func TestProbes_Ready(t *testing.T) {
 	h := openNode(t).Handler()
 	for _, method := range []string{"GET", "HEAD"} {
-		for _, path := range []string{"/livez", "/readyz", "/joinedz", "/openapi.yaml", "/metrics", "/v1/cluster", "/v1/cluster/layout"} {
+		for _, path := range []string{"/livez", "/v1/node/livez", "/readyz", "/joinedz", "/openapi.yaml", "/metrics", "/v1/cluster", "/v1/cluster/layout"} {
 			requireStatus(t, doRequest(t, h, newRequest(method, path, "")), 200)
 		}
 	}

@@ -149,7 +149,7 @@ func TestFrames_ResumeAfterNodeUpgrade(t *testing.T) {
 		transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if network == framesNetwork && !isUpgraded.Load() {
 				upgrades.Add(1)
-				network = "tcp" // net/http serves the upgrade as a request for /livez
+				network = "tcp" // net/http serves the upgrade as an ordinary request
 			}
 			return dial(ctx, network, addr)
 		}

@@ -3,10 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -23,7 +26,6 @@ const (
 	firstPingInterval = pingInterval / 4
 	// pingsPerMeasurement is the number of pings of which the fastest counts. The first may have to open a connection.
 	pingsPerMeasurement = 5
-	pathLive            = "/livez"
 )
 
 // mayUseNearest reports whether any replica of the key can coordinate the operation.
@@ -102,7 +104,10 @@ func (c *Client) ping(n *node) time.Duration {
 }
 
 func (c *Client) pingOnce(ctx context.Context, n *node) error {
-	op := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}
+	op := &operation{name: "ping", method: http.MethodGet, path: wire.NodeLive, rawPath: wire.NodeLive}
 	_, err := c.attempt(ctx, op, n, attemptParams{left: probeTimeout}, &attemptProgress{c: c}, nil)
+	if errors.Is(err, problem.ErrNoRoute) { // a node of release 0.14 has responded
+		return nil
+	}
 	return err
 }
