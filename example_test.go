@@ -133,18 +133,17 @@ func ExampleBucket_Update() {
 	// Output: 1 value: bread,honey,milk
 }
 
-// This example serves the node's HTTP API alongside other handlers. Requests for /v1/ bypass the http.ServeMux, whose
-// path cleaning would turn the key "a//b" into "a/b".
+// This example serves the node's HTTP API and its console below /henge/, alongside the program's own routes.
 //
 // The server here listens on loopback. To serve other machines, set Options.SecretFile, so that requests need a token.
-func ExampleNode_Handler() {
+func ExampleNode_Attach() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "henge")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	node, err := henge.Open(ctx, dir, henge.Options{})
+	node, err := henge.Open(ctx, dir, henge.Options{PathPrefix: "/henge"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -153,20 +152,14 @@ func ExampleNode_Handler() {
 		log.Fatal(err)
 	}
 
-	store, others := node.Handler(), http.NewServeMux()
-	others.HandleFunc("/hello", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "hello") })
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "/v1/") {
-			store.ServeHTTP(w, r)
-			return
-		}
-		others.ServeHTTP(w, r)
-	}))
-	server.Config.ConnContext = henge.ConnContext // lets the node notice a disconnected client before it applies a write
+	mux := http.NewServeMux()
+	mux.HandleFunc("/hello", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "hello") })
+	server := httptest.NewUnstartedServer(mux)
+	node.Attach(server.Config) // an *http.Server
 	server.Start()
 	defer server.Close()
 
-	put, err := http.NewRequestWithContext(ctx, http.MethodPut, server.URL+"/v1/buckets/default/keys/a//b", strings.NewReader("two slashes"))
+	put, err := http.NewRequestWithContext(ctx, http.MethodPut, server.URL+"/henge/v1/buckets/default/keys/a//b", strings.NewReader("two slashes"))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -26,6 +26,7 @@
 //	/v1/cluster/upgrade/finalize         POST    raises the format level
 //	/v1/cluster/verify                   POST    compares the replicas of a partition
 //	/v1/node/governor                    GET PUT throttling of background work
+//	/v1/node/livez                       GET     ping
 //	/v1/node/salvage                     GET     quarantined data; POST to paths below it
 //	/livez /readyz /joinedz              GET     probes
 //	/metrics /openapi.yaml               GET     and /debug/pprof/ if enabled
@@ -53,6 +54,5 @@
 // A key is everything after "keys/", percent-decoded once. The server never cleans paths, so two slashes remain two
 // slashes. It rejects the path segments "." and "..", because clients and proxies remove them and would then address a
 // different key. A key that contains them can be sent with escaped slashes, as in "a%2F..%2Fb". If a client repeats
-// the key in the Henge-Key header, the server rejects a path that names a different key. Behind an http.ServeMux, which
-// cleans paths by redirecting, it requires that header in the writes of plain HTTP clients.
+// the key in the Henge-Key header, the server rejects a path that names a different key.
 package api

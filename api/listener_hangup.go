@@ -16,11 +16,37 @@ import (
 // net/http notices a closed connection only shortly after the handler has started, so a write that sat in the socket
 // buffer during a process pause would otherwise be applied after its client gave up.
 func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return request.WithConnection(ctx, hangupCheckOf(conn))
+}
+
+// hangupCheckKey is the context key of the result of hangupCheckOf, on a program's server.
+type hangupCheckKey struct{}
+
+// SharedConnContext is ConnContext for a server that has other handlers too. It affects only the requests that reach the
+// API, because a handler may pass its context to a write that it wants to outlive the client, with context.WithoutCancel.
+func SharedConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, hangupCheckKey{}, hangupCheckOf(conn))
+}
+
+type connContextFunc = func(context.Context, net.Conn) context.Context
+
+// withHangupDetection adds SharedConnContext to a program's hook, which may be nil.
+func withHangupDetection(hook connContextFunc) connContextFunc {
+	if hook == nil {
+		return SharedConnContext
+	}
+	return func(ctx context.Context, conn net.Conn) context.Context {
+		return SharedConnContext(hook(ctx, conn), conn)
+	}
+}
+
+// hangupCheckOf returns a function that reports, without blocking, whether conn has been closed.
+func hangupCheckOf(conn net.Conn) func() bool {
 	if tls, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = tls.NetConn()
 	}
 	if simulated, ok := conn.(simnet.ServerConn); ok {
-		return request.WithConnection(ctx, simulated.HasHungUp)
+		return simulated.HasHungUp
 	}
 
 	l := &hangupDetector{}
@@ -30,14 +56,18 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 			l.probeFunc = l.probe
 		}
 	}
-	return request.WithConnection(ctx, l.hungUp)
+	return l.hungUp
 }
 
-// ensureConnection marks a request from an http.Server without ConnContext as one that may have waited in a socket buffer,
-// so that a process pause counts against its timeout. A hangup is then detected only once net/http has noticed it.
+// ensureConnection marks a request from a program's http.Server as one that may have waited in a socket buffer, so that a
+// process pause counts against its timeout. Without SharedConnContext, a hangup is detected only once net/http has
+// noticed it.
 func ensureConnection(ctx context.Context) context.Context {
 	if ctx.Value(http.ServerContextKey) == nil || request.HasConnection(ctx) {
 		return ctx
+	}
+	if hungUp, ok := ctx.Value(hangupCheckKey{}).(func() bool); ok {
+		return request.WithConnection(ctx, hungUp)
 	}
 	return request.WithConnection(ctx, func() bool { return errors.Is(ctx.Err(), context.Canceled) })
 }

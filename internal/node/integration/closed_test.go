@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"net/http"
 	"reflect"
 	"testing"
 	"time"
@@ -100,6 +101,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 // errorlessCalls covers the methods that return no error. They must not panic or block after Close.
 var errorlessCalls = map[string]func(context.Context, *henge.Node){
 	"Node.Addrs":          func(_ context.Context, n *henge.Node) { n.Addrs() },
+	"Node.Attach":         func(_ context.Context, n *henge.Node) { n.Attach(new(http.Server)) },
 	"Node.Bucket":         func(_ context.Context, n *henge.Node) { n.Bucket("default") },
 	"Node.Done":           func(_ context.Context, n *henge.Node) { <-n.Done() },
 	"Node.Handler":        func(_ context.Context, n *henge.Node) { n.Handler() },

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"errors"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -29,7 +28,7 @@ func (c *pausingClock) Now() time.Time { return time.Now().Add(time.Duration(c.p
 
 func openMountedNode(t *testing.T, c clock.Clock) *henge.Node {
 	t.Helper()
-	options := henge.Options{Partitions: 8, Insecure: true, Logger: slog.New(slog.DiscardHandler), Seams: henge.Seams{FS: vfs.NewMem(), Clock: c}}
+	options := henge.Options{Partitions: 8, Logger: slog.New(slog.DiscardHandler), Seams: henge.Seams{FS: vfs.NewMem(), Clock: c}}
 	node := must.Get(henge.Open(t.Context(), "node", options))(t)
 	t.Cleanup(func() { must.Do(t, node.Close()) })
 	must.Do(t, node.Ready(t.Context()))
@@ -64,7 +63,8 @@ func TestHandler_PauseWithoutConnContext(t *testing.T) {
 	})
 }
 
-// Behind an http.ServeMux, no write reaches another key than the one that its client has named.
+// Behind an http.ServeMux, plain HTTP clients can write, and Henge's clients reach every key. The in-memory server of
+// httptest counts as the node's own machine.
 func TestHandler_BehindServeMux(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := openMountedNode(t, clock.System{})
@@ -72,11 +72,12 @@ func TestHandler_BehindServeMux(t *testing.T) {
 		mux.Handle("/v1/", node.Handler())
 		plain := httptest.NewTestServer(t, mux).Client()
 
-		if status := putPlain(t, plain, "a//b"); status != http.StatusBadRequest {
-			t.Errorf("the redirected put got the status %d, want 400", status)
+		for _, method := range []string{http.MethodPut, http.MethodDelete} {
+			if got := send(t, plain, method, "http://www.example.com/v1/buckets/default/keys/alice"); got.status != http.StatusNoContent {
+				t.Errorf("%s returned %+v, want 204", method, got)
+			}
 		}
 
-		// Henge's clients keep working.
 		c := must.Get(client.New(client.Options{URLs: []string{"http://localhost"}, Pinned: true, HTTP: plain}))(t)
 		defer func() { must.Do(t, c.Close()) }()
 		must.Get(c.CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
@@ -86,57 +87,6 @@ func TestHandler_BehindServeMux(t *testing.T) {
 				must.Get(node.Bucket(bucket).Get(t.Context(), key, henge.ReadOptions{}))(t)
 				must.Get(c.Bucket(bucket).Delete(t.Context(), key, henge.WriteOptions{}))(t)
 			}
-		}
-
-		if _, err := node.Bucket("default").Get(t.Context(), "a/b", henge.ReadOptions{}); !errors.Is(err, henge.ErrNotFound) {
-			t.Errorf("the get of the cleaned key returned %v, want %v", err, henge.ErrNotFound)
-		}
-	})
-}
-
-// A mux also redirects to a pattern that matches only one segment of a key.
-func TestHandler_BehindServeMuxRoute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := openMountedNode(t, clock.System{})
-		mux := http.NewServeMux()
-		mux.Handle("PUT /v1/buckets/{bucket}/keys/{key}", node.Handler())
-
-		if status := putPlain(t, httptest.NewTestServer(t, mux).Client(), "/a"); status != http.StatusBadRequest {
-			t.Errorf("the redirected put got the status %d, want 400", status)
-		}
-		if _, err := node.Bucket("default").Get(t.Context(), "a", henge.ReadOptions{}); !errors.Is(err, henge.ErrNotFound) {
-			t.Errorf("the get of the cleaned key returned %v, want %v", err, henge.ErrNotFound)
-		}
-	})
-}
-
-// A client without retries sends no deadlines, by which the handler could distinguish it from a plain HTTP client.
-func TestHandler_SingleAttemptBehindServeMux(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		mux := http.NewServeMux()
-		mux.Handle("/v1/", openMountedNode(t, clock.System{}).Handler())
-		plain := httptest.NewTestServer(t, mux).Client()
-
-		c := must.Get(client.New(client.Options{URLs: []string{"http://localhost"}, Pinned: true, HTTP: plain, Attempts: 1}))(t)
-		defer func() { must.Do(t, c.Close()) }()
-		for _, key := range []string{"plain", "a/b", "a//b"} {
-			must.Get(c.Bucket("default").Put(t.Context(), key, []byte("v"), henge.WriteOptions{}))(t)
-			must.Get(c.Bucket("default").Delete(t.Context(), key, henge.WriteOptions{}))(t)
-		}
-	})
-}
-
-// Routers such as chi also set the pattern of a request, but do not clean its path.
-func TestHandler_BehindOtherRouter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		handler := openMountedNode(t, clock.System{}).Handler()
-		server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r.Pattern = "/v1/*"
-			handler.ServeHTTP(w, r)
-		}))
-
-		if status := putPlain(t, server.Client(), "a//b"); status != http.StatusNoContent {
-			t.Errorf("the put got the status %d, want 204", status)
 		}
 	})
 }

@@ -172,6 +172,16 @@ func testBufferReuse(t *testing.T, put func(*testing.T, *henge.Bucket, []byte, m
 // Clients send a put and disconnect before the server reads it, as during a process pause. The abandoned puts must not
 // overwrite later writes.
 func TestConnContext_DropsAbandonedWrites(t *testing.T) {
+	t.Run("Attach", func(t *testing.T) { testAbandonedWrites(t, (*henge.Node).Attach) })
+	t.Run("Handler", func(t *testing.T) {
+		testAbandonedWrites(t, func(node *henge.Node, server *http.Server) {
+			server.Handler = node.Handler()
+			server.ConnContext = henge.ConnContext
+		})
+	})
+}
+
+func testAbandonedWrites(t *testing.T, mount func(*henge.Node, *http.Server)) {
 	node := must.Get(henge.Open(t.Context(), t.TempDir(), henge.Options{}))(t)
 	defer func() { _ = node.Close() }()
 	must.Do(t, node.Ready(t.Context()))
@@ -189,13 +199,14 @@ func TestConnContext_DropsAbandonedWrites(t *testing.T) {
 	}
 
 	server := &http.Server{
-		Handler: node.Handler(), ConnContext: henge.ConnContext, ReadHeaderTimeout: time.Minute,
+		ReadHeaderTimeout: time.Minute,
 		ConnState: func(_ net.Conn, s http.ConnState) {
 			if s == http.StateClosed {
 				read.Done()
 			}
 		},
 	}
+	mount(node, server)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	read.Wait()
