@@ -340,7 +340,8 @@ func (t *clusterFlags) discoverNodes(ctx context.Context, c *client.Client) (nod
 		if err == nil && m.HTTP != "" {
 			v := output.View{URL: t.memberURL(m)}
 			t.fetchMemberStatus(ctx, &v, status.Cluster)
-			nodes = append(nodes, benchNode{m.Name, m.HTTP, v.Status == nil})
+			addr, _, _ := strings.Cut(m.HTTP, "/") // without the prefix of a mounted node
+			nodes = append(nodes, benchNode{m.Name, addr, v.Status == nil})
 		}
 	}
 	if len(nodes) > 0 {
