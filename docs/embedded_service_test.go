@@ -21,7 +21,7 @@ func readCartsFile(t *testing.T, name string) string {
 // The page's Go code is quoted from the example's service, and its YAML from both manifests.
 func TestEmbeddedService_QuotesExample(t *testing.T) {
 	page := string(must.Get(os.ReadFile("embedded-service.md"))(t))
-	indentation := regexp.MustCompile(`(?m)^ +`)
+	indentation := regexp.MustCompile(`(?m)^[ \t]+`)
 
 	for language, files := range map[string][]string{"go": {"service.go"}, "yaml": cartsManifests} {
 		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(page, -1)

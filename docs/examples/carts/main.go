@@ -42,7 +42,7 @@ func run() error {
 	c := config{node: henge.Options{AutoManage: true, Logger: slog.Default()}}
 	flag.StringVar(&c.dataDir, "data", "", "data directory")
 	flag.StringVar(&c.backupDir, "backup", "", "directory for hourly backups of the whole cluster; set it on one copy")
-	listen := flag.String("listen", "127.0.0.1:8080", "address of the service, with /metrics, /livez and /readyz")
+	listen := flag.String("listen", "127.0.0.1:8080", "address of the service, with /metrics, /livez, /readyz, /healthz and /henge/")
 	flag.StringVar(&c.node.Name, "name", "", "name of this copy")
 	flag.StringVar(&c.node.SecretFile, "secret-file", "", "file with the cluster secret")
 	flag.StringVar(&c.node.HTTP, "http", "127.0.0.1:7420", "address for the henge command")

@@ -47,6 +47,7 @@ func openService(ctx context.Context, c config, listener net.Listener) (*service
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector())
 	c.node.Registerer = registry
+	c.node.PathPrefix = "/henge"
 
 	node, err := henge.Open(ctx, c.dataDir, c.node)
 	if err != nil {
@@ -61,7 +62,29 @@ func openService(ctx context.Context, c config, listener net.Listener) (*service
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	return &service{config: c, node: node, listener: listener, server: &http.Server{Handler: mux, ReadHeaderTimeout: headerTimeout}}, nil
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) {
+		if err := checkServing(r.Context(), node); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: headerTimeout}
+	node.Attach(server) // serves the console and the API below the path prefix
+	return &service{config: c, node: node, listener: listener, server: server}, nil
+}
+
+// checkServing is the probe for a load balancer. Unlike CheckJoined alone, it fails while this copy is cut off.
+func checkServing(ctx context.Context, node *henge.Node) error {
+	if err := node.CheckJoined(); err != nil {
+		return err
+	}
+
+	// The read needs a quorum, as a request for a cart does, even if the key does not exist.
+	_, err := node.Bucket(cartBucket).Get(ctx, "probe", henge.ReadOptions{Timeout: time.Second})
+	if henge.IsAbsent(err) {
+		return nil
+	}
+	return err
 }
 
 // serve handles requests until ctx is done, the node fails, or it has left the cluster after a signal on leave.
