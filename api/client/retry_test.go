@@ -37,7 +37,7 @@ type fakeNode struct {
 }
 
 func (s *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == wire.NodeLive || r.URL.Path == wire.Layout { // a frame upgrade or a health check
+	if r.URL.Path == "/livez" || r.URL.Path == wire.NodeLive || r.URL.Path == wire.Layout { // a frame upgrade or a health check
 		return
 	}
 	_, _ = io.Copy(io.Discard, r.Body)

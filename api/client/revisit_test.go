@@ -32,7 +32,7 @@ var waysToFail = map[string]func(http.ResponseWriter){
 func (o *rackOutage) openBucket(t *testing.T, attempts int) *client.Bucket {
 	t.Helper()
 	count := func(counter *atomic.Int32, r *http.Request) {
-		if r.URL.Path != wire.NodeLive && r.URL.Path != wire.Layout {
+		if r.URL.Path != "/livez" && r.URL.Path != wire.NodeLive && r.URL.Path != wire.Layout {
 			counter.Add(1)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
-	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -196,7 +195,7 @@ func TestToken_TokenNowOnEveryRequest(t *testing.T) {
 	var wrong, requests atomic.Int64
 	node := &fakeNode{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == wire.NodeLive { // frame upgrade request, which needs no token
+		if r.URL.Path == "/livez" { // frame upgrade request, which needs no token
 			return
 		}
 		if requests.Add(1); r.Header.Get("Authorization") != "Bearer now" {

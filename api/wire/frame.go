@@ -11,12 +11,9 @@ import (
 //
 // The token names the encoding of [Call] and [Reply]. A client and a node with different tokens use plain HTTP.
 const (
-	Upgrade  = "GET " + NodeLive + " HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
+	Upgrade  = "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
 	Upgraded = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
 )
-
-// PreviousUpgrade is the Upgrade of the clients of release 0.14, which a node accepts too.
-const PreviousUpgrade = "GET /livez HTTP/1.1\r\nHost: henge\r\nConnection: Upgrade\r\nUpgrade: henge/2\r\n\r\n"
 
 // Frame is the unit of Henge's own multiplexing protocol, which is unrelated to HTTP/2. It carries a [Call], or part of a
 // [Reply]. Replies can arrive in any order. The header is big-endian:

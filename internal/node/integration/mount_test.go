@@ -68,6 +68,11 @@ func startServiceCopies(t *testing.T, nodes []*henge.Node, mount mountFunc) *ser
 	for i, node := range nodes {
 		mux := http.NewServeMux()
 		mux.HandleFunc("/", func(_ http.ResponseWriter, r *http.Request) {
+			// The request for the binary transport looks like a liveness probe, and has no credential.
+			if r.RequestURI == "/livez" && r.Header.Get("Upgrade") != "" && r.Header.Get("Authorization") == "" {
+				return
+			}
+
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.strays = append(s.strays, r.Method+" "+r.RequestURI)
