@@ -285,7 +285,7 @@ type Figures struct {
 	DiskBytes int64   `json:"disk_bytes"`                // the size of the node's store
 	DiskFree  int64   `json:"disk_free_bytes,omitempty"` // free disk space in bytes; 0 if unknown
 	// DataBytes is the logical size of the values that the node serves. Unlike DiskBytes, it is the same on equal
-	// replicas. It is nil until the node has counted a partition.
+	// replicas. It is nil while the node is counting its partitions, as it does after a crash.
 	DataBytes *int64 `json:"data_bytes,omitempty"`
 
 	Uptime      time.Duration `json:"uptime_ns,omitempty"`    // the time since the node started

@@ -18,4 +18,8 @@ type BucketUsage struct {
 	Errors     int64  `json:"errors"`                // failed requests, except missing keys and failed preconditions
 	QuotaBytes int64  `json:"quota_bytes,omitempty"` // the size from which puts fail with ErrQuotaExceeded; 0 means no limit
 	Indexes    int    `json:"indexes,omitempty"`     // the number of its secondary indexes
+
+	// SizeUnknown is set if no replica of some partition has finished counting, and too few of the bucket's keys have been
+	// counted to extrapolate Keys and Bytes from them.
+	SizeUnknown bool `json:"size_unknown,omitempty"`
 }
