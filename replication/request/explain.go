@@ -35,6 +35,14 @@ type KeySummary struct {
 	Reads  string            `json:"reads"`            // Explanation.Answers in sentences
 	Behind []OutdatedReplica `json:"behind,omitempty"` // the replicas whose own copy reads differently
 	Fields []FieldState      `json:"fields,omitempty"` // a document's fields, followed by those that only outdated replicas have
+
+	Conflicts []FieldConflict `json:"conflicts,omitempty"` // a document's fields that were set concurrently, sorted by path
+}
+
+// FieldConflict is a field that was set concurrently, as a get with ReadOptions.Conflicts returns it.
+type FieldConflict struct {
+	Path   string   `json:"path"`   // such as "lines/a"
+	Values []string `json:"values"` // the JSON of each value, beginning with the one that a get returns
 }
 
 // KeyState classifies the result of a get.
@@ -68,6 +76,8 @@ type ValueState struct {
 	Expires     time.Time `json:"expires_at,omitzero"` // the expiry time; zero means never
 	Size        int       `json:"size"`                // the length of the data in bytes
 	Data        []byte    `json:"base64,omitempty"`    // the value; empty beyond MaxExplainedBytes
+
+	Meta map[string]string `json:"meta,omitempty"` // the user metadata from WriteOptions.Meta
 }
 
 // OutdatedReplica is a replica that lacks a write, and what it holds instead.

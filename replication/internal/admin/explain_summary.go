@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -51,7 +52,13 @@ func summarize(k keyPlacement, nodes []ring.NodeID, seen []inspectionResult, now
 	if len(s.primaries) == 0 && s.merged == nil {
 		current.State = request.KeyUnknown
 	}
-	summary := &request.KeySummary{KeyContent: s.withData(current), At: time.UnixMilli(now).UTC(), Text: s.describe(current)}
+	conflicts, err := s.conflictsOf(s.merged)
+	if err != nil {
+		return nil, nil, err
+	}
+	summary := &request.KeySummary{
+		KeyContent: s.withData(current), At: time.UnixMilli(now).UTC(), Text: s.describe(current, conflicts), Conflicts: conflicts,
+	}
 
 	// Compare each replica's own copy with the merge.
 	fields := newFieldList(current.fields)
@@ -60,10 +67,21 @@ func summarize(k keyPlacement, nodes []ring.NodeID, seen []inspectionResult, now
 		if err != nil {
 			return nil, nil, fmt.Errorf("the copy of %s: %w", replica.name, err)
 		}
-		if !own.equal(current) {
-			text := replica.name + " is behind: " + describeDifference(own, current, fields.compare(replica.name, own.fields))
-			summary.Behind = append(summary.Behind, request.OutdatedReplica{KeyContent: s.withData(own), Name: replica.name, Text: text})
+		ownConflicts, err := s.conflictsOf(replica.object)
+		if err != nil {
+			return nil, nil, fmt.Errorf("the copy of %s: %w", replica.name, err)
 		}
+
+		text := replica.name + " is behind: "
+		switch {
+		case !own.equal(current):
+			text += describeDifference(own, current, fields.compare(replica.name, own.fields))
+		case !slices.EqualFunc(ownConflicts, conflicts, isSameConflict):
+			text += "it has the same fields, but not the same conflicts."
+		default:
+			continue
+		}
+		summary.Behind = append(summary.Behind, request.OutdatedReplica{KeyContent: s.withData(own), Name: replica.name, Text: text})
 	}
 	summary.Fields = fields.states
 
@@ -122,7 +140,9 @@ func (s *summarizer) render(o *causal.Object) (r rendering, err error) {
 		return r, err
 	}
 	for _, v := range value.Siblings {
-		r.Values = append(r.Values, request.ValueState{ID: v.ID, ContentType: v.ContentType, Modified: v.Modified, Expires: v.Expires, Size: v.Size, Data: v.Data})
+		r.Values = append(r.Values, request.ValueState{
+			ID: v.ID, ContentType: v.ContentType, Meta: v.Meta, Modified: v.Modified, Expires: v.Expires, Size: v.Size, Data: v.Data,
+		})
 	}
 
 	switch {
@@ -135,6 +155,35 @@ func (s *summarizer) render(o *causal.Object) (r rendering, err error) {
 		r.State = request.KeyValue
 	}
 	return r, err
+}
+
+// conflictsOf returns the fields of o that were set concurrently, or nil if o is not a document.
+func (s *summarizer) conflictsOf(o *causal.Object) ([]request.FieldConflict, error) {
+	if o == nil || o.Policy != causal.Merge {
+		return nil, nil
+	}
+	data, err := document.ForReads.Conflicts(o.Live(s.now))
+	if err != nil {
+		return nil, err
+	}
+	var byPath map[string][]json.RawMessage
+	if err := json.Unmarshal(data, &byPath); err != nil {
+		return nil, err
+	}
+
+	var conflicts []request.FieldConflict
+	for _, path := range slices.Sorted(maps.Keys(byPath)) {
+		conflict := request.FieldConflict{Path: path}
+		for _, value := range byPath[path] {
+			conflict.Values = append(conflict.Values, string(value))
+		}
+		conflicts = append(conflicts, conflict)
+	}
+	return conflicts, nil
+}
+
+func isSameConflict(a, b request.FieldConflict) bool {
+	return a.Path == b.Path && slices.Equal(a.Values, b.Values)
 }
 
 // stateOfMiss returns why an object has no live sibling.
@@ -177,7 +226,7 @@ func (s *summarizer) withData(r rendering) request.KeyContent {
 }
 
 // describe says what the key holds, and which replicas that leaves out.
-func (s *summarizer) describe(r rendering) string {
+func (s *summarizer) describe(r rendering, conflicts []request.FieldConflict) string {
 	var text string
 	switch r.State {
 	case request.KeyUnknown:
@@ -196,8 +245,16 @@ func (s *summarizer) describe(r rendering) string {
 		text = "The key has a document with " + humanize.Count(len(r.fields), "field") + "."
 	}
 
+	if len(conflicts) > 0 {
+		text += " Concurrent writes conflict in " + humanize.Count(len(conflicts), "field") + "."
+	}
+
+	// A node that is cut off may not have learned of a new bucket.
+	_, hasBucket := s.state.Bucket(s.name.Bucket)
 	if len(s.silent) > 0 {
 		text += fmt.Sprintf(" %s did not respond, and may have other versions.", humanize.List(s.silent))
+	} else if !hasBucket && r.State == request.KeyAbsent {
+		text += " Its bucket does not exist."
 	}
 	return text
 }
