@@ -152,6 +152,10 @@ func nodeNames(e request.Explanation, ids []ring.NodeID) string {
 }
 
 func readTable(e request.Explanation, label func(dot string) string) [][]string {
+	hasSilentNode := slices.ContainsFunc(e.Replicas, func(r request.ReplicaState) bool {
+		return r.Result != request.ResultOK && r.Result != request.ResultSame
+	})
+
 	rows := [][]string{{"R", "RETURNS", "COMPLETE"}}
 	for _, a := range e.Answers {
 		finds := ""
@@ -164,7 +168,12 @@ func readTable(e request.Explanation, label func(dot string) string) [][]string 
 		case !a.Found:
 			finds = "nothing"
 		}
-		rows = append(rows, []string{fmt.Sprint(a.R), strings.TrimPrefix(finds, ", "), yesNo(a.Complete)})
+
+		complete := yesNo(a.Complete)
+		if a.Complete && hasSilentNode {
+			complete = "unknown" // that node may have a later version
+		}
+		rows = append(rows, []string{fmt.Sprint(a.R), strings.TrimPrefix(finds, ", "), complete})
 	}
 	return rows
 }

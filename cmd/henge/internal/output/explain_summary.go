@@ -3,6 +3,7 @@ package output
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +34,7 @@ func contentLines(s *request.KeySummary, labels map[string]string) []string {
 		return nil
 	}
 	if hasDocument(s) {
-		return append([]string{""}, Align(fieldTable(s.Fields))...)
+		return slices.Concat([]string{""}, Align(fieldTable(s.Fields)), conflictLines(s.Conflicts))
 	}
 
 	lines := []string{""}
@@ -50,6 +51,9 @@ func contentLines(s *request.KeySummary, labels map[string]string) []string {
 				text = fmt.Sprintf("(%d bytes)", v.Size)
 			}
 			lines = append(lines, strings.TrimSpace(kind+" "+labels[v.ID])+": "+text)
+			for _, name := range slices.Sorted(maps.Keys(v.Meta)) {
+				lines = append(lines, "  meta "+previewValue([]byte(name+"="+v.Meta[name]), explanationWidth))
+			}
 		}
 	}
 	add("value", s.Values)
@@ -90,6 +94,21 @@ func fieldTable(fields []request.FieldState) [][]string {
 		}
 	}
 	return rows
+}
+
+// conflictLines lists the values that have lost to a concurrent write.
+func conflictLines(conflicts []request.FieldConflict) []string {
+	if len(conflicts) == 0 {
+		return nil
+	}
+
+	rows := [][]string{{"CONFLICT IN", "HIDDEN VALUE"}}
+	for _, conflict := range conflicts {
+		for _, value := range conflict.Values[min(1, len(conflict.Values)):] {
+			rows = append(rows, []string{previewValue([]byte(conflict.Path), fieldPathWidth), previewValue([]byte(value), fieldValueWidth)})
+		}
+	}
+	return append([]string{""}, Align(rows)...)
 }
 
 func withoutLastColumn(rows [][]string) [][]string {
