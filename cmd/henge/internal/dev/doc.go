@@ -13,6 +13,7 @@
 // also serves the web console, with buttons to kill and restart nodes. All changes run on the goroutine that monitors
 // the nodes. Node names are never reused, so a new node cannot pick up the data of a removed one. In a secure cluster,
 // changes through that port need the token in DIR/dev.token, and reads have the rights of the token that they carry.
+// With that token, the console can also sample the busiest keys and follow any change feed.
 //
 // Directory layout:
 //
