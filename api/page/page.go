@@ -1,5 +1,5 @@
 // Package page (not needed by applications) serves the web console. The console is a static page that fetches its data from
-// the serving node by relative URLs, so it also works under a path prefix.
+// the serving node by URLs below its own, so it also works under a path prefix.
 //
 // Its source is page.html, page.css and a script for each panel in js, with no build step. The server inlines them into one
 // response, so that a browser behind a load balancer never mixes the files of two releases.

@@ -15,15 +15,31 @@ function showBanner(kind, text, why = '', todo = []) {
   $('why').textContent = why
   setChildren($('todo'), ...todo.flatMap(advice => [
     advice.text ? el('p', {}, advice.href ? el('a', { href: advice.href }, isolatedText(advice.text)) : advice.text) : null,
-    advice.command ? copyableCommand(advice.command) : null,
+    advice.command ? adviceCommand(advice.command) : null,
   ]))
+}
+
+// adviceCommand folds away the command that can lose writes, so that it is never the most prominent remedy.
+function adviceCommand(line) {
+  if (!line.startsWith('henge layout force ')) return copyableCommand(line)
+  return el('details', {}, el('summary', {}, 'Show the command that can lose data'), copyableCommand(line))
+}
+
+// withStartAdvice puts the command of henge dev first, in place of the node's advice to start the stopped nodes.
+function withStartAdvice(todo) {
+  const stopped = sortedMembers().filter(m => !isUp(m) && processOf(m)?.running === false)
+  if (!stopped.length) return todo
+
+  const text = `Start ${joinWords(stopped.map(m => m.name))} again`
+  const start = { text: `${text}, to catch up on missed writes. Use the buttons above, or run:`, command: startCommand(stopped) }
+  return [start, ...todo.filter(advice => !advice.text.startsWith(text))]
 }
 
 // showVerdict puts the unhealthy nodes in the headline while all keys are available, because the verdict's own text
 // then begins like that of a healthy cluster.
 function showVerdict(verdict) {
   const affected = sortedMembers().filter(m => memberState(m).severity !== 'good' && !m.going)
-  const todo = (verdict.todo ?? []).map(advice => ({ ...advice, command: advice.command && withConnectFlags(advice.command) }))
+  const todo = withStartAdvice((verdict.todo ?? []).map(advice => ({ ...advice, command: advice.command && withConnectFlags(advice.command) })))
   const why = [verdict.why, zoneNote(verdict)].filter(Boolean).join(' ')
 
   if (!verdict.all_served) showBanner('bad', verdict.text, why, todo)
@@ -75,9 +91,10 @@ function copyableCommand(line) {
 
 // withConnectFlags appends the flags that address this cluster to each command of a shell line.
 function withConnectFlags(line) {
-  const here = new URL('.', location.href).href.replace(/\/$/, '').replaceAll("'", '%27')
+  const here = baseURL.slice(0, -1).replaceAll("'", '%27')
   const flags = dev?.flags ?? '--url ' + (/^[\w:/.-]+$/.test(here) ? here : `'${here}'`)
   return flags === '--url http://127.0.0.1:7420' ? line : line.replace(/(?= && )|$/g, () => ' ' + flags)
 }
 
 const devCommand = args => `henge dev ${args}` + (dev.base_port === 7420 ? '' : ` --base-port ${dev.base_port}`)
+const startCommand = nodes => nodes.map(n => devCommand('start ' + n.name)).join(' & ')

@@ -20,11 +20,18 @@ $('filter').addEventListener('input', showBuckets)
 
 // showBuckets lists the largest buckets that match the filter.
 function showBuckets() {
-  const used = new Map(usage?.buckets.map(u => [u.name, usage.coverage ? u : { ...u, keys: null, bytes: null }]))
+  const used = new Map(usage?.buckets.map(u => [u.name, usage.coverage && !u.size_unknown ? u : { ...u, keys: null, bytes: null }]))
   const matches = buckets
     .filter(b => b.name.toLowerCase().includes($('filter').value.toLowerCase()))
     .map(b => ({ ...b, ...used.get(b.name) }))
     .sort((a, b) => (b.bytes ?? 0) - (a.bytes ?? 0))
+
+  // The rows keep their order while the pointer is over them, so that no link moves from under it.
+  if (isPointerOver($('buckets'))) {
+    const positions = new Map([...$('buckets').rows].map((row, i) => [row.dataset.id, i]))
+    const positionOf = b => positions.get(b.name) ?? positions.size
+    matches.sort((a, b) => positionOf(a) - positionOf(b))
+  }
   setChildren($('buckets'), ...matches.slice(0, maxBucketRows).map(bucketRow))
 
   const notes = []
@@ -32,6 +39,7 @@ function showBuckets() {
   if (matches.length > maxBucketRows) notes.push(`The ${maxBucketRows} largest of ${pluralize(matches.length, 'bucket')}.`)
   notes.push('Sizes count one uncompressed copy.')
   if (usage?.estimated) notes.push('They are estimates (~), because some replicas could not be counted.')
+  if (matches.some(b => b.size_unknown)) notes.push('A dash marks a size that is not known yet.')
   notes.push('Each node counts requests from its own start.')
   setChildren($('bucket-note'), notes.join(' '))
 }

@@ -17,8 +17,19 @@ function documentView(summary) {
 
   return [el('div', { 'data-id': 'document', class: 'value' },
     current && valueHeader(current, summary.at),
+    summary.conflicts && conflictTable(summary.conflicts),
     rows.length > 0 && el('table', { id: 'document' }, tableHead('Field', 'Type', 'Value'), el('tbody', {}, ...rows)),
     fields.length > maxFieldRows && el('p', { class: 'small soft next' }, `The download has the other ${pluralize(fields.length - maxFieldRows, 'field')}.`))]
+}
+
+// conflictTable lists the fields that were set concurrently, with the values that a get hides.
+function conflictTable(conflicts) {
+  const row = ({ path, values: [shown, ...hidden] }) => el('tr', { 'data-id': path },
+    el('th', { scope: 'row', class: 'mono' }, exactText(path)),
+    el('td', {}, jsonText(shown)),
+    el('td', {}, ...hidden.map(value => el('div', {}, jsonText(value)))))
+  return el('table', { id: 'conflicts', 'data-id': 'conflicts' },
+    tableHead('Conflict in', 'A get returns', 'Set concurrently'), el('tbody', {}, ...conflicts.slice(0, maxFieldRows).map(row)))
 }
 
 // fieldCells shows the type and the value of a field. For the field of an outdated replica, current is the merged one.

@@ -52,7 +52,7 @@ function patchNode(node, model) {
   }
 
   for (const name of node.getAttributeNames()) {
-    if (!model.hasAttribute(name)) node.removeAttribute(name)
+    if (!model.hasAttribute(name) && name !== 'open') node.removeAttribute(name) // the user opens and closes a details element
   }
   for (const { name, value } of model.attributes) {
     if (node.getAttribute(name) !== value) setAttribute(node, name, value)

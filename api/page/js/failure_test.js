@@ -2,36 +2,51 @@
 'use strict'
 
 const busyNodes = new Set() // the names of the nodes that are being killed or started
+const listedNodes = new Set() // the names of all nodes that have had a button
+let testError = null // the error that is on the screen
+
+// showFailureTest shows a button for each process. A removed node leaves a gap, so that no other button takes its place.
+function showFailureTest() {
+  for (const { name } of dev.nodes) listedNodes.add(name)
+  setChildren($('node-buttons'), ...[...listedNodes].map(name => processOf({ name }) ? controlButton(processOf({ name })) : el('span')))
+}
 
 function controlButton({ name, running }) {
-  const label = running ? 'Kill' : 'Start'
+  const label = `${running ? 'Kill' : 'Start'} ${name}`
   const onclick = event => {
-    if (!isRepeatedClick(event) && !busyNodes.has(name)) controlNode(label.toLowerCase(), name)
+    if (!isRepeatedClick(event) && !busyNodes.has(name)) controlNode(running ? 'kill' : 'start', name)
   }
-  return el('button', { type: 'button', class: !running && 'strong', 'aria-label': `${label} ${name}`, 'aria-disabled': busyNodes.has(name) && 'true', onclick }, label)
+  return el('button', { type: 'button', 'data-id': name, class: !running && 'strong', 'aria-label': label, 'aria-disabled': busyNodes.has(name) && 'true', onclick }, label)
 }
 
 async function controlNode(action, name) {
   busyNodes.add(name)
-  showControlButtons()
-  setChildren($('node-error'))
+  showFailureTest()
+  clearTestError()
   try {
     await fetchJSON(`dev/${action}/${encodeURIComponent(name)}`, { method: 'POST', timeout: 30000 })
     processOf({ name }).running = action === 'start'
   } catch (error) {
-    setChildren($('node-error'), printable(`Cannot ${action} ${name}: ${error.message}`))
+    showTestError(`${action} ${name}`, error)
   }
   busyNodes.delete(name)
-  showControlButtons()
+  showFailureTest()
   refresh()
 }
 
-// showControlButtons updates the buttons without waiting for the status, which a frozen node can delay.
-function showControlButtons() {
-  for (const row of $('nodes').rows) {
-    const process = processOf({ name: row.dataset.id })
-    if (process) setChildren(row.lastElementChild, controlButton(process))
+function showTestError(action, error) {
+  testError = error
+  if (error.status !== 401) {
+    setChildren($('test-error'), printable(`Cannot ${action}: ${error.message}`))
+    return
   }
+  setChildren($('test-error'), printable(`Cannot ${action}: that needs the token of henge dev. Sign in below with the output of this command:`),
+    copyableCommand('cat ' + dev.token_file))
+}
+
+function clearTestError() {
+  testError = null
+  setChildren($('test-error'))
 }
 
 const writeWindow = 60000 // in milliseconds
@@ -43,12 +58,17 @@ let writeCount = 0
 
 $('write').addEventListener('click', event => {
   if (isRepeatedClick(event)) return
-  clearInterval(writeTimer)
-  writeTimer = writeTimer ? null : setInterval(sendTestWrite, 100)
-  $('write-chart').hidden = false
-  $('write').setAttribute('aria-pressed', Boolean(writeTimer))
-  $('write').textContent = writeTimer ? 'Stop writes' : 'Start writes (10/s)'
+  clearTestError()
+  setWriting(!writeTimer)
 })
+
+function setWriting(isWriting) {
+  clearInterval(writeTimer)
+  writeTimer = isWriting ? setInterval(sendTestWrite, 100) : null
+  $('write-chart').hidden = !isWriting && !testWrites.length
+  $('write').setAttribute('aria-pressed', isWriting)
+  $('write').textContent = isWriting ? 'Stop writes' : 'Start writes (10/s)'
+}
 
 async function sendTestWrite() {
   if (testWrites.filter(w => w.ok === null).length > 2) return // browsers allow six connections per host; leave some for polling
@@ -56,8 +76,16 @@ async function sendTestWrite() {
   const write = { at: performance.now(), took: null, ok: null }
   testWrites.push(write)
   const request = { method: 'PUT', body: formatTime(new Date()), headers: { 'Content-Type': 'text/plain' } }
-  write.ok = await apiFetch(`dev/any/v1/buckets/default/keys/heartbeat-${writeCount++ % 50}`, request).then(() => true, () => false)
+  write.error = await apiFetch(`dev/any/v1/buckets/default/keys/heartbeat-${writeCount++ % 50}`, request).then(() => null, error => error)
+  write.ok = !write.error
   write.took = performance.now() - write.at
+
+  // A write that henge dev has denied says nothing about the cluster.
+  if (write.error?.status === 401) {
+    testWrites.splice(testWrites.indexOf(write), 1)
+    setWriting(false)
+    showTestError('send writes', write.error)
+  }
 }
 
 function showTestWrites() {
@@ -69,7 +97,8 @@ function showTestWrites() {
   const ended = testWrites.filter(w => w.ok !== null)
   const failed = ended.filter(w => !w.ok).length
   const slowest = Math.round(Math.max(...ended.map(w => w.took)))
-  const text = `${pluralize(ended.length, 'write')} in the last minute, ${failed || 'none'} failed; the slowest took ${slowest} ms.`
+  const reason = failed ? ' Latest failure: ' + printable(ended.findLast(w => !w.ok).error.message) : ''
+  const text = `${pluralize(ended.length, 'write')} in the last minute, ${failed || 'none'} failed; the slowest took ${slowest} ms.${reason}`
   setChildren($('write-summary'), ended.length ? text : writeHelp)
   $('write-chart').setAttribute('aria-label', ended.length ? text : 'No writes in the last minute')
 }

@@ -81,6 +81,11 @@ function recordEvent(followed, event) {
 }
 
 function showFeed() {
+  // Every change moves the rows, so they wait while the pointer is over them.
+  const isPaused = feed?.changes.size > 0 && $('feed').querySelector('a') != null && isPointerOver($('feed'))
+  setChildren($('feed-note'), isPaused && 'Paused under the pointer')
+  if (isPaused) return
+
   if ($('following').hidden) {
     const command = copyableCommand(withConnectFlags('henge bucket set NAME --changes'))
     setChildren($('feed'), el('li', {}, 'No bucket has a change feed. To enable one:'), el('li', {}, command))
@@ -90,7 +95,7 @@ function showFeed() {
     feed.hasNews = false
     setChildren($('feed'), ...[...feed.changes].reverse().map(([id, change]) => el('li', { 'data-id': id },
       el('span', { class: 'soft' }, formatTime(change.at)),
-      el('span', { class: 'mono' }, linkToKey(feed.bucket, change), ' ', isolatedText(describeChange(change))))))
+      el('div', { class: 'mono' }, linkToKey(feed.bucket, change), ' ', el('div', { class: 'soft preview' }, isolatedText(describeChange(change)))))))
   }
 }
 

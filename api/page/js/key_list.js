@@ -7,6 +7,7 @@ const typingDelay = 200 // in milliseconds
 
 let indexes = [] // of indexedBucket
 let indexedBucket
+let missingIndex = null // the name of an index of indexedBucket that the place has named, but that does not exist
 let listing = null // the page on the screen: its path, its keys and the cursor of the next one
 let requestedListing // the path that listingPoller loads
 let listingTimer
@@ -20,9 +21,17 @@ const indexPoller = new Poller({
   load: async () => indexedBucket ? (await fetchJSON(bucketPath(indexedBucket) + 'indexes')).indexes : [],
   show(latest) {
     indexes = latest ?? []
+    if (latest && currentPlace().has('index') && !selectedIndex()) leaveMissingIndex()
     showBrowserForm()
   },
 })
+
+// leaveMissingIndex replaces the query by a plain listing, also in the browser's history.
+function leaveMissingIndex() {
+  missingIndex = currentPlace().get('index')
+  history.replaceState(null, '', placeURL(noListing))
+  showPlace()
+}
 
 const listingPoller = new Poller({
   action: 'list the keys',
@@ -49,6 +58,7 @@ function showBrowserForm() {
   if (indexedBucket !== bucket) {
     indexedBucket = bucket
     indexes = []
+    missingIndex = null
     indexPoller.restart()
   }
   showQueryForm(place)
@@ -60,7 +70,8 @@ function showQueryForm(place) {
   $('query').hidden = !indexes.length
   $('conditions').hidden = !index
   setOptions($('index'), indexes.map(i => i.name), index?.name ?? '', el('option', { value: '' }, 'None'))
-  setChildren($('index-note'), index && describeIndex(index))
+  const missingNote = missingIndex != null && printable(`The index ${missingIndex} does not exist, so its query was closed. It may have been dropped.`)
+  setChildren($('index-note'), index ? describeIndex(index) : missingNote)
 
   const fields = index?.fields ?? []
   const equal = place.getAll('eq')
@@ -126,7 +137,7 @@ async function fetchLines(path) {
   const text = await response.text().catch(throwUnreachable)
   const lines = text.split('\n').filter(line => line.trim()).map(line => JSON.parse(line))
   const end = lines.pop()
-  if (end.error) throw new RequestError(end.error.detail)
+  if (end.error) throw new RequestError(describeProblem(end.error))
   return { lines, end }
 }
 
@@ -151,9 +162,10 @@ function describeEmptyListing() {
 function keyItem(k) {
   const first = k.siblings?.[0]
   const preview = first && (first.value?.replace(/\s+/g, ' ').slice(0, 200) ?? formatBytes(first.size))
+  const isOpen = currentKey() != null && keyPath(currentKey()) === keyPath(k)
   return el('li', { 'data-id': keyPath(k), class: 'mono' },
-    el('a', { href: placeURL(keyParams(k)) }, keyLabel(k)),
-    first && el('div', { class: 'soft small mono' }, isolatedText(preview)))
+    el('a', { href: placeURL(keyParams(k)), 'aria-current': isOpen && 'true' }, keyLabel(k)),
+    first && el('div', { class: 'soft preview' }, isolatedText(preview)))
 }
 
 $('bucket').addEventListener('input', () => changePlace({ ...noListing, ...noKey, bucket: $('bucket').value, prefix: $('key').value }))

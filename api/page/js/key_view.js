@@ -14,9 +14,20 @@ const keyPoller = new Poller({
     const isFirst = explanation === undefined
     explanation = response
     showKeyView()
-    if (isFirst && openKey) ($('key-summary') ?? $('key-view')).scrollIntoView({ block: 'nearest' })
+    if (isFirst && openKey) revealKey()
   },
 })
+
+// revealKey brings the open key into view with its value. After a click in the list, the summary is enough, because
+// scrolling further would move the list under the pointer.
+function revealKey() {
+  if (isPointerOver($('keys')) && $('key-summary')) {
+    $('key-summary').scrollIntoView({ block: 'nearest' })
+    anchorControl()
+  } else {
+    reveal($('key-view'), 'nearest')
+  }
+}
 
 function updateKeyView() {
   const bucket = currentBucket()
@@ -102,6 +113,17 @@ function describeCopy({ replicas, answers, summary }, i, versions) {
 
   const outdated = summary.behind?.find(r => r.name === replica.name)
   const held = versions.filter(version => (outdated ?? summary).values?.some(value => value.id === version.id))
-  const state = outdated ? el('span', { class: 'state warn' }, 'behind') : el('span', { class: 'state good' }, 'up to date')
+  const state = outdated ? el('span', { class: 'state warn' }, 'behind') : describeMatchingCopy(replica, replicas)
   return [...held.flatMap(version => [versionTag(version), ' ']), state]
+}
+
+// describeMatchingCopy labels a replica that is not known to be behind. That makes it up to date only if every node has just
+// responded, because any other, even a fallback, may have a later write.
+function describeMatchingCopy(replica, replicas) {
+  const responded = replicas.filter(r => r.result === 'ok')
+  if (!replica.siblings) return 'no copy'
+  if (responded.length === 1 && replicas.length > 1) return 'only copy that responded'
+  if (responded.length < replicas.length) return 'latest of those that responded'
+  if (keyPoller.hasFailed || !$('stale').hidden) return 'latest at the last check'
+  return el('span', { class: 'state good' }, 'up to date')
 }

@@ -25,6 +25,8 @@ async function refresh() {
     if (inDev) {
       dev = await fetchJSON('dev/nodes', { timeout: 10000 })
       hasDevResponded = true
+      showFailureTest()
+      if (testError instanceof UnreachableError) clearTestError()
     }
     await refreshCluster()
   } catch (error) {
@@ -42,6 +44,7 @@ async function refreshCluster() {
   status = view.nodes[0].status
   const isMember = status.members?.length > 0 && !status.expelled
   const isFirst = !layout
+  $('failure-test').hidden = !inDev
   showVerdict(view.verdict)
   if (isMember) await fetchLayoutAndBuckets()
 
@@ -87,6 +90,7 @@ async function fetchLayoutAndBuckets() {
 function showFailure(error, hasDevResponded) {
   if (error.status === 401) {
     $('all').hidden = true
+    $('failure-test').hidden = true
     $('stale').hidden = true
     showSignInBanner()
     return
@@ -94,6 +98,7 @@ function showFailure(error, hasDevResponded) {
 
   $('stale').hidden = !updatedAt
   if (updatedAt) setChildren($('stale'), `Not updated since ${formatTime(updatedAt)}. The figures and keys below may be outdated.`)
+  showKeyView()
 
   if (hasDevResponded) {
     showDevFailure(error)
@@ -116,14 +121,14 @@ function showFailure(error, hasDevResponded) {
 function showDevFailure(error) {
   const stopped = dev.nodes.filter(n => !n.running)
   if (stopped.length === dev.nodes.length && error.status === 502) {
-    const command = stopped.map(n => devCommand('start ' + n.name)).join(' & ')
-    showBanner('bad', 'No key can be read or written: no node is running.', 'Start the nodes with the buttons below, or run:', [{ command }])
+    showBanner('bad', 'No key can be read or written: no node is running.', 'Start the nodes with the buttons above, or run:', [{ command: startCommand(stopped) }])
   } else if (error.status && error.status !== 502) {
     showBanner('bad', 'The node rejected the request.', error.message)
   } else {
     showBanner('warn', 'Waiting for a node to respond.', 'It may be starting or frozen. The console tries each node in turn.')
   }
 
+  $('failure-test').hidden = false
   $('all').hidden = false
   $('all').classList.toggle('nodes-only', !layout)
   showNodesWithoutView(m => processOf(m)?.running === false && 'down')
@@ -147,5 +152,4 @@ setInterval(() => {
   if (feed?.hasNews) showFeed()
 }, 250)
 
-for (const e of document.querySelectorAll('.dev')) e.hidden = !inDev
 if (!takeTokenFromLink()) refresh()

@@ -1,4 +1,4 @@
-// The table of nodes, with the buttons of henge dev, and the progress of a rebalance.
+// The table of nodes, and the progress of a rebalance.
 'use strict'
 
 const isUp = m => m.health === 'up'
@@ -67,10 +67,9 @@ function nodeRow(m, state, seen) {
     numberCell(uptime && (figures.errors_total ?? 0), formatCount, 'more'),
     latencyCell(figures, seen.id && degradedOf(m)),
     numberCell(m.partitions, formatCount, 'extra'),
-    numberCell(figures.data_bytes, formatBytes, 'more'),
+    seen.figures && figures.data_bytes == null ? el('td', { class: 'num more soft' }, 'counting') : numberCell(figures.data_bytes, formatBytes, 'more'),
     numberCell(figures.disk_free_bytes, formatBytes, 'more'),
-    numberCell(seen.status?.hints.count, formatCount),
-    inDev && el('td', {}, processOf(m) && controlButton(processOf(m))))
+    numberCell(seen.status?.hints.count, formatCount))
 }
 
 // latencyCell shows a node's p99 latency. A slow node cannot measure the time for which it was not running, so its cell

@@ -41,6 +41,7 @@ function placeURL(changes) {
 
 // changePlace adds an entry to the browser's history, except that consecutive keystrokes share one.
 function changePlace(changes, { isTyped = false } = {}) {
+  missingIndex = null
   const url = placeURL(changes)
   if (url === location.hash || isTyped && history.state?.isTyped) history.replaceState({ isTyped }, '', url)
   else history.pushState({ isTyped }, '', url)
@@ -55,7 +56,7 @@ function showPlace() {
 }
 
 const keyParams = k => ({ key: k.key, key_base64: k.key_base64 })
-const scrollToKeys = () => $('keys-panel').scrollIntoView()
+const scrollToKeys = () => reveal($('keys-panel'), 'start')
 
 // These links lead from other panels into the key browser.
 const linkToBucket = bucket => el('a', { href: '#' + new URLSearchParams({ bucket }), onclick: scrollToKeys }, isolatedText(bucket))

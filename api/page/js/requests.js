@@ -1,7 +1,10 @@
-// Requests to the node that serves the page. Their URLs are relative, so that the console works under a path prefix.
+// Requests to the node that serves the page. Their paths are relative to the page's, so that the console works under a path prefix.
 'use strict'
 
 const inDev = document.documentElement.hasAttribute('data-dev') // the console is served by henge dev
+
+// baseURL ends in a slash even if the page's address does not, as in /henge.
+const baseURL = location.origin + location.pathname.replace(/\/?$/, '/')
 
 // RequestError is an expected failure, as opposed to a bug. It has no status if no response has arrived.
 class RequestError extends Error {
@@ -11,8 +14,22 @@ class RequestError extends Error {
   }
 }
 
+// UnreachableError means that the connection to the server of the page has failed.
+class UnreachableError extends RequestError {}
+
 function throwUnreachable(error) {
-  throw new RequestError(error.name === 'TimeoutError' ? 'the request has timed out' : 'the node is not responding')
+  if (error.name === 'TimeoutError') throw new RequestError('the request has timed out')
+  throw new UnreachableError(`${inDev ? 'henge dev' : 'the node'} is not responding`)
+}
+
+// describeProblem words a problem document. The detail of a quorum failure is for programmers: it has the error of each
+// connection, and advises options that the console cannot set.
+function describeProblem(problem) {
+  if (problem.code !== 'quorum') return problem.detail ?? problem.error
+
+  const silent = (problem.replicas ?? []).filter(r => ['down', 'unreachable', 'timeout', 'pending'].includes(r.result))
+  const names = [...new Set(silent.map(r => r.name ?? r.node))].sort()
+  return `too few replicas are available${names.length ? `, because ${joinWords(names)} did not respond` : ''}.`
 }
 
 // apiFetch sends a request with the user's token, and throws a RequestError unless it succeeds.
@@ -22,12 +39,12 @@ async function apiFetch(path, { timeout = 4000, ...options } = {}) {
   if (path.startsWith('dev/')) headers['Henge-Dev'] = '1'
 
   const request = { cache: 'no-store', redirect: 'manual', signal: AbortSignal.timeout(timeout), ...options, headers }
-  const response = await fetch(path, request).catch(throwUnreachable)
+  const response = await fetch(baseURL + path, request).catch(throwUnreachable)
   if (response.ok) return response
 
   if (response.status === 401) requireToken(path)
   const problem = await response.json().catch(() => ({}))
-  throw new RequestError(problem.detail ?? problem.error ?? 'HTTP ' + response.status, response.status)
+  throw new RequestError(describeProblem(problem) ?? 'HTTP ' + response.status, response.status)
 }
 
 async function fetchJSON(path, options) {
@@ -52,6 +69,11 @@ class Poller {
 
   constructor(options) {
     this.#options = options
+  }
+
+  // hasFailed reports whether the latest request has failed.
+  get hasFailed() {
+    return $(this.#options.errorIDs[0]).hasChildNodes()
   }
 
   // poll loads the data if the interval has passed since the last response.

@@ -23,7 +23,9 @@ function reloadWithToken(newToken) {
 function requireToken(path) {
   const isDevControl = path.startsWith('dev/') // which accepts only the token of henge dev, although others are valid
   if (!token || isDevControl) {
+    if (!$('login').hidden) return
     $('login').hidden = false
+    $('token').focus({ preventScroll: true })
   } else if (!document.body.hidden) {
     sessionStorage.setItem('rejected', '')
     reloadWithToken(null)
@@ -59,4 +61,4 @@ $('sign-out').addEventListener('click', () => {
   reloadWithToken(null)
 })
 
-if (wasRejected) $('login-error').textContent = 'The node rejected the token. It may have expired or been revoked.'
+if (wasRejected) $('login-error').textContent = 'The node rejected the token. It may be mistyped or incomplete, belong to another cluster, or have expired or been revoked.'

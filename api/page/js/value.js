@@ -4,7 +4,13 @@
 const maxHexBytes = 256
 
 function valueBox(version, now) {
-  return el('div', { 'data-id': version.id, class: version.outdatedOn ? 'value outdated' : 'value' }, valueHeader(version, now), valueBody(version))
+  return el('div', { 'data-id': version.id, class: version.outdatedOn ? 'value outdated' : 'value' },
+    valueHeader(version, now), version.meta && metadataList(version.meta), valueBody(version))
+}
+
+function metadataList(meta) {
+  const item = ([name, value]) => el('div', {}, el('dt', {}, isolatedText(name), ':'), ' ', el('dd', {}, exactText(value)))
+  return el('dl', { class: 'meta mono', 'aria-label': 'Metadata' }, ...Object.entries(meta).map(item))
 }
 
 function valueHeader(version, now) {

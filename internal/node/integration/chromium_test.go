@@ -206,6 +206,12 @@ func (b *browser) load(script string) {
 	b.await("!globalThis.isOldPage && document.readyState === 'complete'")
 }
 
+// open loads the page at a URL.
+func (b *browser) open(address string) {
+	b.t.Helper()
+	b.load(fmt.Sprintf("location.href = %q", address))
+}
+
 // enter types a value into an input, or selects it in a menu.
 func (b *browser) enter(selector, value string) {
 	b.t.Helper()

@@ -65,7 +65,8 @@ func TestConsole_Secured(t *testing.T) {
 	b.eval("login.requestSubmit()")
 	b.awaitText("#login-error", "That is not a token.")
 	signIn("wrong")
-	b.awaitText("#login-error", "The node rejected the token.")
+	b.awaitText("#login-error", "The node rejected the token. It may be mistyped")
+	b.await(`document.activeElement.id === 'token'`)
 
 	// The suggested command works. Its token sees the status, but neither a document's fields nor their names.
 	b.awaitText("#banner code", "henge token create")
@@ -103,7 +104,6 @@ func TestConsole_FailureTest(t *testing.T) {
 	b := startChromium(t)
 	b.call("Page.navigate", object{"url": "http://" + console}, nil)
 	b.await(`document.querySelector('#banner.good')`)
-	button := func(label string) string { return fmt.Sprintf(`document.querySelector('[aria-label="%s"]')`, label) }
 	const isN3Down = `textOf('#nodes .down').startsWith('n3')`
 	const areAllUp = `textsOf('#nodes .state.good').length === 3`
 
@@ -114,7 +114,7 @@ func TestConsole_FailureTest(t *testing.T) {
 	b.eval(`(e => { e.click(); e.click() })(` + button("Kill n3") + `)`)
 	b.await(button("Start n3") + "&& !busyNodes.size")
 	b.eval(button("Start n3") + `.dispatchEvent(new MouseEvent('click', {detail: 2}))`)
-	b.want(`!busyNodes.size && textOf('#node-error') === ''`)
+	b.want(`!busyNodes.size && textOf('#test-error') === ''`)
 	b.await(isN3Down)
 	audit(b, "dev", "light")
 	b.press(button("Start n3"))
@@ -145,6 +145,11 @@ func TestConsole_FailureTest(t *testing.T) {
 		b.press(button("Start " + name))
 	}
 	b.await(areAllUp + `&& document.querySelector('#banner.good') && stale.hidden`)
+}
+
+// button returns an expression for the button with a label.
+func button(label string) string {
+	return fmt.Sprintf(`document.querySelector('[aria-label="%s"]')`, label)
 }
 
 // freezeServingNode suspends the node that responds to the console, until the console has moved to another.

@@ -129,9 +129,3 @@ func pinnedClient(t *testing.T, n *cluster.Node) *client.Client {
 	t.Cleanup(func() { must.Do(t, c.Close()) })
 	return c
 }
-
-// open loads the page at a URL.
-func (b *browser) open(address string) {
-	b.t.Helper()
-	b.load(fmt.Sprintf("location.href = %q", address))
-}

@@ -40,7 +40,7 @@ func openConsole(t *testing.T, c *testCluster) (*browser, *httptest.Server) {
 	server := httptest.NewServer(c.nodes[0].Handler())
 	t.Cleanup(server.Close)
 	b := startChromium(t)
-	b.call("Emulation.setDeviceMetricsOverride", object{"width": 1280, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
+	b.resize(1280, 900)
 	b.call("Page.navigate", object{"url": server.URL}, nil)
 	b.awaitText("#nodes", "n1")
 	return b, server
@@ -272,9 +272,9 @@ func audit(b *browser, state string, schemes ...string) {
 	for _, width := range []int{390, 1280} {
 		for _, scheme := range schemes {
 			name := fmt.Sprintf("%s-%s-%d", state, scheme, width)
-			b.call("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
+			b.resize(width, 900)
 			b.call("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
-			b.await(fmt.Sprintf("innerWidth === %d && matchMedia('(prefers-color-scheme: %s)').matches", width, scheme))
+			b.await(fmt.Sprintf("matchMedia('(prefers-color-scheme: %s)').matches", scheme))
 			if found := b.eval(runAxe); found != "" {
 				b.t.Errorf("%s: axe-core reports:\n%s", name, found)
 			}

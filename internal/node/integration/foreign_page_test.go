@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -191,18 +192,25 @@ func TestForeignPage_DevConsole(t *testing.T) {
 func startDev(t *testing.T, binary string, nodes int, flags ...string) (dir, node, console string) {
 	t.Helper()
 	dir = t.TempDir()
-	log := filepath.Join(t.TempDir(), "log")
 	port := must.Get(cluster.FreePorts(t.Context(), nodes))(t)
-	args := append([]string{"dev", "--nodes", fmt.Sprint(nodes), "--dir", dir, "--base-port", fmt.Sprint(port)}, flags...)
-	child := must.Get(subprocess.Start(subprocess.Options{Path: binary, Args: args, Log: log}))(t)
-	t.Cleanup(func() {
+	runDev(t, binary, append([]string{"--nodes", fmt.Sprint(nodes), "--dir", dir, "--base-port", fmt.Sprint(port)}, flags...)...)
+	return dir, fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+3)
+}
+
+// runDev starts henge dev and waits until it is ready. It runs until stop is called or the test ends.
+func runDev(t *testing.T, binary string, flags ...string) (stop func()) {
+	t.Helper()
+	log := filepath.Join(t.TempDir(), "log")
+	child := must.Get(subprocess.Start(subprocess.Options{Path: binary, Args: append([]string{"dev"}, flags...), Log: log}))(t)
+	stop = sync.OnceFunc(func() {
 		must.Do(t, child.Signal(os.Interrupt))
 		must.Do(t, child.Stop(browserTimeout))
 	})
+	t.Cleanup(stop)
 
 	cluster.Eventually(t, browserTimeout, "henge dev is ready", func() (bool, string) {
 		text := subprocess.LastLines(log, 100)
 		return strings.Contains(text, "web console"), text
 	})
-	return dir, fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+3)
+	return stop
 }
