@@ -25,25 +25,29 @@ func TestUsage_AfterCrash(t *testing.T) {
 					c.open(i)
 				}
 
-				isPartial, isUnknown := false, false
-				for ; ; time.Sleep(100 * time.Millisecond) {
-					bucket, isEstimated := usageOf(t, c.nodes[2], "carts")
+				// The view is cached for longer than the counting takes, so it is requested only once, near the end.
+				n := c.nodes[2]
+				hasViewed, wasUnknown := false, false
+				for ; !t.Failed(); time.Sleep(time.Millisecond) {
+					bucket, isEstimated := usageOf(t, n, "carts")
 					if !bucket.SizeUnknown && (bucket.Keys != keys || bucket.Bytes != keys*recordBytes) {
 						t.Errorf("the bucket has %+v, want %d keys", bucket, keys)
 					}
-					size := must.Get(c.nodes[2].View(t.Context()))(t).Nodes[0].Figures.DataBytes
-					if size != nil && *size != keys*recordBytes {
-						t.Errorf("the node has %d bytes of data, want %d", *size, keys*recordBytes)
-					}
-					if t.Failed() || !isEstimated && size != nil {
+					if !isEstimated {
 						break
 					}
-					isPartial = isPartial || size == nil
-					isUnknown = isUnknown || bucket.SizeUnknown
+					wasUnknown = wasUnknown || bucket.SizeUnknown
+
+					if !hasViewed && must.Get(n.Usage(t.Context()))(t).Coverage > 0.8 {
+						hasViewed = true
+						if size := must.Get(n.View(t.Context()))(t).Nodes[0].Figures.DataBytes; size != nil && *size != keys*recordBytes {
+							t.Errorf("the node has %d bytes of data, want %d", *size, keys*recordBytes)
+						}
+					}
 				}
 
-				if !isPartial || isUnknown != (len(crashed) == 3) {
-					t.Errorf("the node was seen counting: %t; the bucket's size was unknown: %t", isPartial, isUnknown)
+				if !hasViewed || wasUnknown != (len(crashed) == 3) {
+					t.Errorf("the node was viewed while counting: %t; the bucket's size was unknown: %t", hasViewed, wasUnknown)
 				}
 			})
 		})
