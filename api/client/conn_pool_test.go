@@ -89,7 +89,7 @@ func echoKey(w http.ResponseWriter, r *http.Request) {
 		}
 		w.Header().Set("Henge-Acks", "1/1; primary=1; durable=1; hinted=0")
 		w.Header().Set("Henge-Need", "1")
-		w.Header().Set("Henge-Operation", r.Header.Get("Idempotency-Key"))
+		w.Header().Set("Henge-Operation", r.Header.Get("Henge-Operation"))
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}

@@ -176,7 +176,7 @@ const expectContinueSize = 1 << 20
 
 // writeHeader encodes write options as HTTP headers.
 func writeHeader(o request.WriteOptions, size int) http.Header {
-	h := http.Header{wire.Idempotency: {o.OpID}}
+	h := http.Header{wire.Operation: {o.OpID}}
 	set := func(name, value string) {
 		if value != "" {
 			h[name] = []string{value}

@@ -33,7 +33,7 @@ func TestReplay_RejectionHidesStoredCopy(t *testing.T) {
 			p := &writeProxy{node: openNode(t).Handler()}
 			p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
 				if n > 0 {
-					r.Header.Set(wire.Idempotency, "forgotten") // as after many other writes
+					r.Header.Set(wire.Operation, "forgotten") // as after many other writes
 					p.node.ServeHTTP(w, r)
 					return
 				}

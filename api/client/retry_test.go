@@ -43,7 +43,7 @@ func (s *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ops = append(s.ops, r.Header.Get("Idempotency-Key"))
+	s.ops = append(s.ops, r.Header.Get(wire.Operation))
 	s.requests++
 	if s.raw != nil {
 		s.raw(w)
@@ -121,8 +121,8 @@ func TestRetry_OverloadUntilTimeout(t *testing.T) {
 	})
 }
 
-// A pooled connection breaks during a put and the node is gone. net/http resends the idempotent request by itself and
-// reports only the failed dial, but the outcome must still be unknown.
+// A pooled connection breaks during a put and the node is gone. The outcome must be unknown, even if net/http resends
+// the request by itself and reports only the failed dial.
 func TestRetry_BrokenPooledConnection(t *testing.T) {
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

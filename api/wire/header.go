@@ -19,11 +19,11 @@ const (
 	Answers     = "Henge-Answers"    // response: how many nodes responded to a read; see FormatAnswers
 	Siblings    = "Henge-Siblings"   // number of the key's siblings known to the coordinator
 	SiblingID   = "Henge-Sibling-Id" // identifies one of a key's siblings
-	Operation   = "Henge-Operation"  // idempotency key of a write, supplied by the client or generated
+	Operation   = "Henge-Operation"  // request and response: the operation ID, which identifies a write across retries
 	MetaPrefix  = "Henge-Meta-"      // request and response: user metadata
 	TTL         = "Henge-Ttl"        // TTL of a write: a Go duration, or "none"
 	ExpiresAt   = "Henge-Expires-At" // request and response: expiry time, in RFC 3339
-	Idempotency = "Idempotency-Key"  // identifies a write across retries
+	Idempotency = "Idempotency-Key"  // request: like Operation, but net/http resends a request that has it
 	Trace       = "Traceparent"      // W3C trace context
 	ClusterID   = "Henge-Cluster"    // cluster ID that the client expects, or that the node has
 	KeySent     = "Henge-Key"        // percent-encoded copy of the key; see KeyHeader

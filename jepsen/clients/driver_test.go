@@ -35,6 +35,7 @@ type config struct {
 //
 //	get, put, delete  with values as bytes
 //	patch             applies the edits in Value to a document
+//	renew             sets the expiry of a key to Options.TTL
 //	increment         uses update to add 1 to the field "count" of a JSON object
 //	batch             runs Items
 //	scan              lists the prefix Key in order

@@ -118,6 +118,8 @@ func runInGo(ctx context.Context, b *client.Bucket, c command) result {
 		return writeResult(b.Put(ctx, key, c.Value, options))
 	case "delete":
 		return writeResult(b.Delete(ctx, key, options))
+	case "renew":
+		return writeResult(b.Renew(ctx, key, options.TTL))
 	case "patch":
 		return writeResult(b.MergeWith(ctx, key, options, request.Encoded(c.Value)))
 	case "increment":

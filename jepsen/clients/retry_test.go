@@ -63,7 +63,7 @@ func loseNextResponse(t *testing.T, proxies []*proxy, retry interceptor) (retrie
 	var isLost atomic.Bool
 	retries = new(atomic.Int64)
 	intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
-		isWrite := r.Method != http.MethodGet
+		isWrite := r.Method != http.MethodGet && r.Method != http.MethodHead
 		if isWrite && isLost.Load() {
 			if retries.Add(1) == 1 && r.Header.Get(wire.RetryAge) == "" {
 				t.Errorf("the retry of %s %s lacks %s", r.Method, r.URL.Path, wire.RetryAge)
@@ -164,7 +164,7 @@ func TestRetries_RepeatAfterAcknowledgement(t *testing.T) {
 // A node that has forgotten the first attempt rejects the retry. That must not make an update apply its change again.
 func testRejectedRetry(t *testing.T, d driver, proxies []*proxy) {
 	loseNextResponse(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
-		r.Header.Set(wire.Idempotency, "forgotten")
+		r.Header.Set(wire.Operation, "forgotten")
 		return node.RoundTrip(r)
 	})
 

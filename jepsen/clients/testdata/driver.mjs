@@ -57,6 +57,8 @@ async function run(command) {
       return encode(await bucket[op](key, value, options))
     case 'delete':
       return encode(await bucket.delete(key, options))
+    case 'renew':
+      return encode(await bucket.renew(key, options.ttl))
     case 'increment':
       return bucket.update(key, old => ({ count: (old?.count ?? 0) + 1 }))
     case 'create':

@@ -79,6 +79,8 @@ def run(command: Message) -> Any:
             return encode(getattr(bucket, op)(key, value_of(command), **command["options"]))
         case "delete":
             return encode(bucket.delete(key, **command["options"]))
+        case "renew":
+            return encode(bucket.renew(key, **command["options"]))
         case "increment":
             return bucket.update(key, lambda old: {"count": old["count"] + 1 if old else 1})
         case "batch":
@@ -134,6 +136,8 @@ async def run_aio(command: Message) -> Any:
             return encode(await getattr(bucket, op)(key, value_of(command), **command["options"]))
         case "delete":
             return encode(await bucket.delete(key, **command["options"]))
+        case "renew":
+            return encode(await bucket.renew(key, **command["options"]))
         case "increment":
             return await bucket.update(key, lambda old: {"count": old["count"] + 1 if old else 1})
         case "batch":

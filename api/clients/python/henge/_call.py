@@ -295,10 +295,21 @@ class Call:
             headers = {**headers, "Henge-Method": method}
             method = "POST"
 
-        limit = WaitLimit(partial(self._wait_limit, monotonic() + allowance + self._wait), self._closed)
-        await exchange.send(method, path, headers, body, limit)
-        self._node.record_upload(size, monotonic() - sent_at)
-        return exchange
+        async def send(exchange: Exchange) -> Exchange:
+            limit = WaitLimit(partial(self._wait_limit, monotonic() + allowance + self._wait), self._closed)
+            await exchange.send(method, path, self._node.adapt_headers(headers), body, limit)
+            self._node.record_upload(size, monotonic() - sent_at)
+            return exchange
+
+        try:
+            return await send(exchange)
+        except HengeError as error:
+            if error.problem.get("field") != "Henge-Operation":
+                raise
+
+        # The node runs 0.14.0, and has stored nothing. The deadline stays, in case a copy has reached another node.
+        self._node.use_old_header()
+        return await send(await self._start_exchange())
 
     def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""

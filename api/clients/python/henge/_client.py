@@ -6,7 +6,7 @@ import os
 import re
 import ssl
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -36,6 +36,9 @@ MIN_MEASURED_BYTES = 256 << 10
 UPLOAD_MARGIN = 3
 # Beyond this number, idle queues are discarded with what they have learned.
 MAX_QUEUES = 1000
+# After a node of 0.14.0 has rejected Henge-Operation, its URL gets Idempotency-Key for this long, so that few values
+# are uploaded twice. Nodes of both releases accept that header, so a load balancer may pick either.
+OLD_HEADER_SECONDS = 60.0
 
 
 class ClockReading(NamedTuple):
@@ -59,9 +62,19 @@ class Node:
     min_latency: float = math.inf
     upload_rate: float = MIN_UPLOAD_RATE
     clock: tuple[float, float, float] = (0, -math.inf, 0)  # a cluster time, and its arrival on both local clocks
+    old_header_until: float = -math.inf
 
     def avoid(self) -> None:
         self.avoid_until = monotonic() + AVOID_SECONDS
+
+    def use_old_header(self) -> None:
+        self.old_header_until = monotonic() + OLD_HEADER_SECONDS
+
+    def adapt_headers(self, headers: Mapping[str, str]) -> Mapping[str, str]:
+        """Return the headers of a request, with its operation ID in one that the node knows."""
+        if monotonic() >= self.old_header_until:
+            return headers
+        return {"Idempotency-Key" if name == "Henge-Operation" else name: value for name, value in headers.items()}
 
     def read_clock(self) -> ClockReading | None:
         """Return the cluster time, unless its sample is too old or precedes a suspend."""
