@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"net/http"
 
 	"github.com/hengedb/henge/api/wire"
@@ -20,5 +21,16 @@ func (o *operation) send(h *http.Client, r *http.Request) (*http.Response, error
 		r.Header[wire.Method] = []string{r.Method}
 		r.Method = http.MethodPost
 	}
-	return h.Do(r)
+
+	response, err := h.Do(r)
+	if err != nil {
+		return nil, err
+	}
+
+	// A transport that wraps an http.Client of its own, as for retries, follows redirects without our CheckRedirect.
+	if final := response.Request; final != nil && final.Method != r.Method {
+		_ = response.Body.Close() // the response is that of another request
+		return nil, fmt.Errorf("the transport of Options.HTTP has followed a redirect that turned a %s into a %s; use the final URL", r.Method, final.Method)
+	}
+	return response, nil
 }
