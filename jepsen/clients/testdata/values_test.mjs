@@ -147,6 +147,7 @@ test('durations and times', async ({ name: key }) => {
     }
   }
   await documents.patch(key, { set: { a: 1 }, ttl: { a: HOUR } })
+  await documents.patch(key, [{ drop: ['a'] }, { set: { a: 1 }, ttl: { a: HOUR } }])
 })
 
 test('other options are honoured or warn', async t => {

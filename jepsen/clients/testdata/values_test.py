@@ -32,6 +32,11 @@ class ValuesTest(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "returned None", bucket.update, self.id(), lambda _: None)
         self.assertEqual(bucket.get(self.id()), ["milk"])
 
+    def test_list_of_edits(self) -> None:
+        documents.patch(self.id(), [{"drop": ["a"]}, {"set": {"a": 1}, "ttl": {"a": timedelta(hours=1)}}])
+        self.assertRaises(TypeError, documents.patch, self.id(), '{"drop": ["a"]}')
+        self.assertEqual(documents.get(self.id()), {"a": 1})
+
     def test_condition_that_cannot_be_an_etag(self) -> None:
         key = self.id()
         replaced = bucket.put(key, "first")

@@ -67,7 +67,7 @@ func Combine(updates []Update) (*Update, error) {
 		appendMembers(&all.Add, u.Add)
 		edits = u.appendEdits(edits)
 	}
-	return &all, checkOrder(edits)
+	return &all, checkSwaps(edits, listRemedy)
 }
 
 func copyPaths[V any](to *map[string]V, from map[string]V) {
@@ -154,8 +154,17 @@ func compareEdits(a, b edit) int {
 	return cmp.Or(cmp.Compare(a.stage, b.stage), strings.Compare(a.path, b.path))
 }
 
-// checkOrder returns ErrInvalid if a node would apply one of the edits before an earlier one with which it does not commute.
-func checkOrder(edits []edit) error {
+// The remedies for edits that a node would swap. The caller may have no control over the order of an object's fields.
+const (
+	listRemedy   = "list it first, or send it in another call"
+	objectRemedy = listRemedy + `; if your JSON encoder sorts fields, send an array of updates, such as [{"drop":…},{"add":…}]`
+)
+
+// checkOrder is checkSwaps for the edits of one JSON object.
+func checkOrder(edits []edit) error { return checkSwaps(edits, objectRemedy) }
+
+// checkSwaps returns ErrInvalid if a node would apply one of the edits before an earlier one with which it does not commute.
+func checkSwaps(edits []edit, remedy string) error {
 	if slices.IsSortedFunc(edits, compareEdits) {
 		return nil
 	}
@@ -174,8 +183,8 @@ func checkOrder(edits []edit) error {
 		history[e.at] = &earlierEdits{}
 	}
 	for _, e := range located {
-		if err := history.record(e); err != nil {
-			return err
+		if swapped := history.record(e); swapped != 0 {
+			return fmt.Errorf("%w: %s %.100q would be applied before an edit of the same field that precedes it; %s", ErrInvalid, e.stage, e.at, remedy)
 		}
 	}
 	return nil
@@ -218,7 +227,7 @@ func appendPatchFields(located []locatedEdit, p path, patch []byte) (_ []located
 // stageMask is a set of stages, with one bit for each.
 type stageMask uint8
 
-// earlierEdits describes the edits of one path that checkOrder has passed.
+// earlierEdits describes the edits of one path that checkSwaps has passed.
 type earlierEdits struct {
 	at, below stageMask // the stages of the edits at the path, and of those below it
 	added     *jsonSet
@@ -226,7 +235,8 @@ type earlierEdits struct {
 
 type editHistory map[path]*earlierEdits
 
-func (h editHistory) record(e locatedEdit) error {
+// record adds an edit, and returns the stages of the earlier edits that a node would apply after it with another result.
+func (h editHistory) record(e locatedEdit) stageMask {
 	// Find the stages of the earlier edits at, below and above the path, and add this one.
 	own := stageMask(1) << e.stage
 	earlier := h[e.at]
@@ -261,9 +271,5 @@ func (h editHistory) record(e locatedEdit) error {
 		}
 	default:
 	}
-
-	if swapped != 0 {
-		return fmt.Errorf("%w: %s %.100q would be applied before an edit of the same field that precedes it; list it first, or send it in another call", ErrInvalid, e.stage, e.at)
-	}
-	return nil
+	return swapped
 }

@@ -107,7 +107,7 @@
 
 /**
  * @template [T=any]
- * @typedef {{get: Key} | WriteOptions & ({put: Key, value: T} | {patch: Key, value: Edits} | {delete: Key})} BatchItem
+ * @typedef {{get: Key} | WriteOptions & ({put: Key, value: T} | {patch: Key, value: Edits | Edits[]} | {delete: Key})} BatchItem
  */
 
 /**

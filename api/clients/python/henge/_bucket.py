@@ -114,8 +114,10 @@ class Bucket:
         """Delete a key, which need not exist."""
         return run(self._requests.write("DELETE", key, {"context": context, **options}))
 
-    def patch(self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
-        """Edit a CRDT document in a bucket with the merge policy."""
+    def patch(
+        self, key: Key, edits: Edits | Sequence[Edits], context: str | None = None, **options: Unpack[WriteOptions]
+    ) -> Receipt:
+        """Edit a CRDT document in a bucket with the merge policy. A list of edits is one update."""
         return run(self._requests.patch(key, edits, {"context": context, **options}))
 
     def renew(self, key: Key, ttl: Duration, **options: Unpack[RetryOptions]) -> Receipt:

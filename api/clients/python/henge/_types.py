@@ -82,7 +82,7 @@ class BatchItem(ItemOptions, total=False):
     put: Key
     patch: Key
     delete: Key
-    value: Any  # the value of a put, or the Edits of a patch
+    value: Any  # the value of a put; for a patch, Edits or a list of them
     context: str | None
 
 

@@ -156,7 +156,7 @@ class Bucket:
         return await run_async(self._requests.write("DELETE", key, {"context": context, **options}))
 
     async def patch(
-        self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]
+        self, key: Key, edits: Edits | Sequence[Edits], context: str | None = None, **options: Unpack[WriteOptions]
     ) -> Receipt:
         """Like henge.Bucket.patch."""
         return await run_async(self._requests.patch(key, edits, {"context": context, **options}))
