@@ -9,6 +9,8 @@ export async function checkTypes(stock: Bucket<number>, carts: Bucket<{ state: '
   const { items } = await carts.update('alice', async cart => ({ state: 'paid', items: cart?.items ?? [] }))
   await stock.update('tea', () => DELETE)
   await stock.update('tea', async () => UNCHANGED)
+  await carts.patch('alice', [{ drop: ['items'] }, { inc: { visits: BigInt(1) } }])
+  await carts.batch([{ patch: 'alice', value: [{ set: { state: 'open' } }] }])
 
   // @ts-expect-error: the function must return a value
   await stock.update('tea', () => {})

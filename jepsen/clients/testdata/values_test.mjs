@@ -51,7 +51,7 @@ test('an update keeps the digits of a fraction', async ({ name: key }) => {
 
 test('an update rejects numbers that it cannot keep', async ({ name: key }) => {
   for (const b of [bucket, documents]) {
-    for (const text of ['{"id":1895131128281567233}', '{"a":1.00000000000000000001}', '{"a":0.1,"b":0.1000000000000000001}']) {
+    for (const text of ['{"id":1.895131128281567233e18}', '{"a":1.00000000000000000001}', '{"a":0.1,"b":0.1000000000000000001}']) {
       await b.put(key, Buffer.from(text))
       await assert.rejects(b.update(key, value => ({ ...value, seen: 1 })), RangeError)
       assert.equal(await storedText(b, key), text)
@@ -76,7 +76,7 @@ test('types that JSON would empty are rejected at any depth', async ({ name: key
 
 test('numbers and dates that JSON would destroy are rejected', async ({ name: key }) => {
   await bucket.put(key, { n: Number.MAX_SAFE_INTEGER, large: 1e21 })
-  for (const n of [NaN, -Infinity, new Date(NaN), 2 ** 53, -(2 ** 60)]) {
+  for (const n of [NaN, -Infinity, new Date(NaN)]) {
     await assert.rejects(bucket.put(key, { n }), { name: 'RangeError', message: /"n"/ })
     await assert.rejects(bucket.update(key, () => [n]), RangeError)
     await assert.rejects(bucket.batch([{ put: key, value: n }]), RangeError)

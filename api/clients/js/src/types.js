@@ -116,7 +116,7 @@
  * @typedef {object} Edits
  * @property {Record<string, unknown>} [set]
  * @property {string[]} [drop]
- * @property {Record<string, number>} [inc]
+ * @property {Record<string, number | bigint>} [inc]
  * @property {Record<string, unknown[]>} [add]
  * @property {Record<string, unknown[]>} [remove]
  * @property {Record<string, Duration>} [ttl]

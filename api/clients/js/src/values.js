@@ -1,4 +1,7 @@
 // Conversion between values and stored bytes, which rejects what JSON would silently change.
+//
+// An integer that a number cannot hold safely is a bigint if its JSON has only digits, and a number if that has a fraction
+// or an exponent. Both types therefore survive a round trip.
 
 import { typeName } from './options.js'
 
@@ -9,6 +12,9 @@ export const JSON_TYPE = 'application/json'
 const TOKEN = /\\.|"|-?\d[\d.eE+-]*/g
 // A double preserves every number with up to 15 digits and an exponent of up to two.
 const MAY_BE_ROUNDED = /[\d.]{16}|\d[eE][+-]?\d{3}/
+// Such an integer has at least 16 digits. Other texts are parsed without a reviver, which would be several times slower.
+const MAY_HAVE_BIGINT = /(?:^|[\s,:[-])\d{16}/
+const INTEGER = /^-?\d+$/
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -38,24 +44,27 @@ export function encodeValue(value, { raw, sources = [] }) {
 
 /** @param {unknown} value */
 export function encodeJSON(value) {
-  const text = JSON.stringify(value, checkMember)
+  const text = JSON.stringify(value, encodeMember)
   if (text === undefined) throw new TypeError('a value must be a Uint8Array or have a JSON representation')
   return text
 }
 
 /**
- * Checks one member of a value, after its toJSON method has run.
+ * Checks and converts one member of a value, after its toJSON method has run.
  * @this {any} The object or array that has the member.
  * @param {string} name
  * @param {any} member
  */
-function checkMember(name, member) {
+function encodeMember(name, member) {
+  // Many programs define BigInt.prototype.toJSON for their own responses. It would turn stored integers into strings.
+  const original = 'toJSON' in BigInt.prototype ? this[name] : member
+  if (typeof original === 'bigint') member = original
+  if (typeof member === 'bigint') return JSON.rawJSON(String(member))
+
   const place = () => name ? `the member "${name}"` : 'the value'
   if (typeof member === 'number') {
     if (!Number.isFinite(member)) throw new RangeError(`${place()} is ${member}, which JSON cannot represent; store null or a string`)
-    if (isUnsafeInteger(member) && /^-?\d+$/.test(String(member))) {
-      throw new RangeError(`${place()} is an integer above 2^53, which may have been rounded; store it as a string, or use the bucket option raw`)
-    }
+    if (isUnsafeInteger(member)) return JSON.rawJSON(member.toExponential())
   } else if (member === null) {
     if (typeName(this[name]) === 'Date') throw new RangeError(`${place()} is an invalid Date, which JSON cannot represent`)
   } else if (typeof member === 'object' && losesContents(member)) {
@@ -78,12 +87,33 @@ function losesContents(object) {
 const isUnsafeInteger = number => Math.abs(number) > Number.MAX_SAFE_INTEGER
 
 /**
+ * Reports whether a number in JSON is read as a bigint.
+ * @param {string} literal
+ * @param {number} number
+ */
+const isBigInt = (literal, number) => isUnsafeInteger(number) && INTEGER.test(literal)
+
+/** @param {string} text */
+export function parseJSON(text) {
+  if (!MAY_HAVE_BIGINT.test(text)) return JSON.parse(text)
+  return JSON.parse(text, (_, value, { source = '' }) => typeof value === 'number' && isBigInt(source, value) ? BigInt(source) : value)
+}
+
+/**
+ * Parses a text such that JSON.stringify reproduces each of its numbers as it was spelled.
+ * @param {string} text
+ */
+export function parseVerbatim(text) {
+  return JSON.parse(text, (_, value, { source = '' }) => typeof value === 'number' ? JSON.rawJSON(source) : value)
+}
+
+/**
  * @param {Key} key
  * @param {Uint8Array} data
  */
 export function decodeJSON(key, data) {
   try {
-    return JSON.parse(decoder.decode(data))
+    return parseJSON(decoder.decode(data))
   } catch (cause) {
     throw new SyntaxError(`the value of "${key}" is not JSON; read it through a Bucket with the option raw`, { cause })
   }
@@ -127,7 +157,7 @@ function restoreNumbers(text, sources) {
 }
 
 /**
- * Replaces the numbers of a JSON text, but not the digits in its strings.
+ * Replaces the numbers of a JSON text, but neither its bigints nor the digits in its strings.
  * @param {string} text
  * @param {(literal: string, number: number) => string} replace
  */
@@ -135,7 +165,10 @@ function replaceNumbers(text, replace) {
   let isInString = false
   return text.replace(TOKEN, token => {
     if (token === '"') isInString = !isInString
-    return isInString || token === '"' ? token : replace(token, Number(token))
+    if (isInString || token === '"') return token
+
+    const number = Number(token)
+    return isBigInt(token, number) ? token : replace(token, number)
   })
 }
 
