@@ -179,7 +179,10 @@
  */
 
 /**
- * An acknowledged write. It has a context only if the key has no other siblings.
+ * An acknowledged write. If the key has other siblings, it has no context, and its ETag is empty.
+ *
+ * After a put of a document, an empty ETag means that the stored document differs from what was put, for example by the
+ * changes of others. A context is then still valid for the next put.
  * @typedef {{context?: string, etag: string}} Receipt
  */
 

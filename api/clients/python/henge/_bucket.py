@@ -132,11 +132,14 @@ class Bucket:
         ttl: Duration | None = None,
         expires_at: datetime | str | None = None,
     ) -> Any:
-        """Store change(value), passing None if the key is absent, and return the key's new value.
+        """Store change(value), passing None if the key is absent, and return the value that was written or kept.
 
         `change` returns a value, UNCHANGED or DELETE. The write is conditional, and `change` runs again if the key was
-        written in the meantime. The key keeps its metadata, and its expiry unless another is given. Without a merge
-        function, an update of a "siblings" bucket has one winner, and needs a majority of the key's primaries.
+        written in the meantime. It must therefore have no side effects, and must not write to any key: an update is not
+        a transaction. If it raises an exception, nothing is written, and `update` raises that exception.
+
+        The key keeps its metadata, and its expiry unless another is given. Without a merge function, an update of a
+        "siblings" bucket has one winner, and needs a majority of the key's primaries.
 
         Updates of one key wait for each other in order, and share their reads and writes. The client's timeout limits
         that wait only during an outage. Unless the bucket has share_updates=False, `change` can also run again after it

@@ -200,7 +200,10 @@ class Bucket:
         ttl: Duration | None = None,
         expires_at: datetime | str | None = None,
     ) -> Any:
-        """Like henge.Bucket.update. `change` runs in the calling task, and may be a coroutine function."""
+        """Like henge.Bucket.update. `change` runs in the calling task, and may be a coroutine function.
+
+        It can run more than once, so it must have no side effects, and must not write to any key.
+        """
         result = await run_async(Update(self._requests, key, change, {"ttl": ttl, "expires_at": expires_at}).run())
         return result.unwrap()
 
