@@ -26,6 +26,12 @@ func TestOperationID_EitherHeader(t *testing.T) {
 		// A request that cannot be deduplicated rejects the ID.
 		requireStatus(t, doRequest(t, h, newRequest("DELETE", "/v1/buckets/carts/keys?prefix=a", "", wire.Operation, "a")), 400)
 
+		// A retry whose ID a proxy has removed would count again.
+		unmarked := newRequest("PATCH", alice, `{"inc":{"n":1}}`, wire.RetryAge, "500", "Content-Type", wire.Update)
+		if p := decodeProblem(t, requireStatus(t, doRequest(t, h, unmarked), 400)); p.Field != wire.RetryAge {
+			t.Errorf("a retry without an ID is blamed on %q", p.Field)
+		}
+
 		// An invalid ID must not make a client take this node for an older one.
 		tooLong := newRequest("DELETE", alice, "", wire.Operation, strings.Repeat("x", 129))
 		if p := decodeProblem(t, requireStatus(t, doRequest(t, h, tooLong), 400)); p.Field == wire.Operation {
