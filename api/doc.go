@@ -9,6 +9,7 @@
 //	/v1/buckets/{bucket}/changes         GET     change feed
 //	/v1/buckets/{bucket}/locks/{key}     POST PUT DELETE
 //	/v1/buckets/{bucket}/explain/{key}   GET     replicas and versions of a key
+//	/v1/buckets/{bucket}/claims          GET     whether the bucket has the claims of unique values
 //	/v1/tokens                           GET     client tokens
 //	/v1/tokens/{name}                    PUT DELETE
 //	/v1/token-records                    GET POST exports and imports tokens

@@ -23,6 +23,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -56,11 +57,20 @@ type Bucket interface {
 
 // Read returns the state of a bucket.
 func Read(ctx context.Context, b Bucket) (State, error) {
-	value, err := b.Get(ctx, Key, request.ReadOptions{})
+	return FromValue(b.Get(ctx, Key, request.ReadOptions{}))
+}
+
+// FromValue returns the state for the results of a get of Key.
+func FromValue(value request.Value, err error) (State, error) {
 	if err != nil && !request.IsAbsent(err) {
 		return State{}, fmt.Errorf("read the state of the claims: %w", err)
 	}
 	return decode(value.Siblings), nil
+}
+
+// Summary returns what every token may know of the state.
+func (s State) Summary() wire.Claims {
+	return wire.Claims{Exist: !s.Modified.IsZero(), Records: s.Records}
 }
 
 // decode returns the zero State for a value that is none, which errs towards a repair.
