@@ -163,6 +163,41 @@ func (u Unique[T]) repairRecords(ctx context.Context, o request.ScanOptions) (re
 	return result, err
 }
 
+// repairKeys is like repairRecords for the records with the given keys, which need not exist. It returns repairResult.shared.
+func (u Unique[T]) repairKeys(ctx context.Context, keys [][]byte) (shared []string, err error) {
+	repairs, ctx := errgroup.WithContext(ctx)
+	repairs.SetLimit(maxConcurrentRepairs)
+
+	taken := make([][]string, len(keys))
+	for i, key := range keys {
+		repairs.Go(func() (err error) {
+			taken[i], err = u.repairKey(ctx, string(key))
+			if err != nil && !request.IsAbsent(err) && !errors.Is(err, errUndecodable) {
+				return fmt.Errorf("repair %q: %w", key, err)
+			}
+			return nil
+		})
+	}
+	err = repairs.Wait()
+
+	for _, value := range slices.Concat(taken...) {
+		shared = append(shared, claimKey(value))
+	}
+	return shared, err
+}
+
+func (u Unique[T]) repairKey(ctx context.Context, key string) (taken []string, err error) {
+	value, err := u.Records.Get(ctx, key, request.ReadOptions{})
+	if err != nil {
+		return nil, err
+	}
+	stored, err := u.decodeRecord(value.Latest())
+	if err != nil || !stored.exists {
+		return nil, err
+	}
+	return u.repairIfUnclaimed(ctx, Entry[T]{Key: key, Value: stored.record})
+}
+
 func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) (taken []string, err error) {
 	for _, value := range u.valuesOf(entry.Value).all {
 		claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})

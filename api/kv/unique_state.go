@@ -65,8 +65,12 @@ func (u Unique[T]) awaitRepair(ctx context.Context) (claimstate.State, error) {
 
 // needsNewRepair reports whether no repair of this bucket of records has begun, and one can.
 func (u Unique[T]) needsNewRepair(state claimstate.State) bool {
-	isForeign := u.recordsName != "" && state.Records != "" && state.Records != u.recordsName
-	return len(state.Holders) == 0 && (state.Run == "" || isForeign)
+	return len(state.Holders) == 0 && (state.Run == "" || u.isForeign(state))
+}
+
+// isForeign reports whether the state is known to describe another bucket of records.
+func (u Unique[T]) isForeign(state claimstate.State) bool {
+	return u.recordsName != "" && state.Records != "" && state.Records != u.recordsName
 }
 
 // beginRepair gives the state a new Run if it needs one, and reports whether it did.
@@ -80,7 +84,11 @@ func (u Unique[T]) beginRepair(state *claimstate.State) bool {
 	if state.Run != "" {
 		records = ""
 	}
-	*state = claimstate.State{Records: records, Run: rand.Text(), IsNew: state.Modified.IsZero()}
+	next := claimstate.State{Records: records, Run: rand.Text(), IsNew: state.Modified.IsZero()}
+	if !u.isForeign(*state) {
+		next.IsPartial, next.Written = state.IsPartial, state.Written
+	}
+	*state = next
 	return true
 }
 
@@ -124,25 +132,39 @@ func (u Unique[T]) repairNextPage(ctx context.Context, seen claimstate.State, ca
 		return err
 	}
 
-	// A record that cannot be decoded has no known values, and RepairAll reports it.
-	var page request.ScanPage
-	result, err := u.repairRecords(ctx, request.ScanOptions{Cursor: state.Cursor, Limit: repairPageKeys, Page: &page})
+	next, err := u.repairPage(ctx, state)
 	if err != nil {
 		return err
 	}
 
 	// The progress counts even if another caller has taken over, or slow pages could keep the repair from ending.
 	_, err = claimstate.Edit(ctx, u.Claims, func(current *claimstate.State) bool {
-		if current.Run != state.Run || current.Cursor != state.Cursor || current.IsRepaired {
+		if current.Run != state.Run || current.Cursor != state.Cursor || len(current.Written) != len(state.Written) || current.IsRepaired {
 			return false
 		}
 		current.IsNew = false
-		current.Cursor = page.Cursor
-		current.IsRepaired = !page.More
-		current.Shared = limitShared(slices.Concat(current.Shared, result.shared))
+		current.Cursor = next.Cursor
+		current.IsPartial, current.Written = next.IsPartial, next.Written
+		current.IsRepaired = next.IsRepaired
+		current.Shared = limitShared(slices.Concat(current.Shared, next.Shared))
 		return true
 	})
 	return err
+}
+
+// repairPage repairs the next records of a state. It returns the fields that describe the remaining work, and the shared
+// values of those records. A record that cannot be decoded has no known values, and RepairAll reports it.
+func (u Unique[T]) repairPage(ctx context.Context, state claimstate.State) (claimstate.State, error) {
+	if state.IsPartial {
+		n := min(len(state.Written), repairPageKeys)
+		rest := state.Written[n:]
+		shared, err := u.repairKeys(ctx, state.Written[:n])
+		return claimstate.State{IsPartial: len(rest) > 0, Written: rest, IsRepaired: len(rest) == 0, Shared: shared}, err
+	}
+
+	var page request.ScanPage
+	result, err := u.repairRecords(ctx, request.ScanOptions{Cursor: state.Cursor, Limit: repairPageKeys, Page: &page})
+	return claimstate.State{Cursor: page.Cursor, IsRepaired: !page.More, Shared: result.shared}, err
 }
 
 func limitShared(claimKeys []string) []string {

@@ -9,18 +9,23 @@ import (
 	"github.com/hengedb/henge/internal/feature/claimstate"
 )
 
-const ignoreClaimsHelp = "write to a linearizable bucket even if the token cannot check every linearizable bucket for the claims of kv.Unique"
+const ignoreClaimsHelp = "write to a linearizable bucket even if the token cannot read and write a bucket that may have its claims of kv.Unique"
 
-// withClaimsHeld calls write, which imports records into the bucket of f, under a claimstate.Hold.
-func withClaimsHeld(ctx context.Context, f *importFlags, tally *records.Tally, write func() error) error {
+// withClaimsHeld calls write, which imports records into the bucket of f and passes their keys to written, under a
+// claimstate.Hold.
+func withClaimsHeld(ctx context.Context, f *importFlags, tally *records.Tally, write func(written func(key string)) error) error {
 	c, err := f.connect()
 	if err != nil {
 		return err
 	}
+
+	var writes claimstate.Writes
 	release, err := claimstate.Hold(ctx, claimstate.HoldOptions{
 		Targets: []string{f.bucket},
 		Buckets: c.Buckets,
 		Open:    func(name string) claimstate.Bucket { return c.Bucket(name) },
+		Claims:  c.Claims,
+		Writes:  &writes,
 
 		IgnoreForbidden: f.ignoreClaims,
 	})
@@ -29,7 +34,7 @@ func withClaimsHeld(ctx context.Context, f *importFlags, tally *records.Tally, w
 	}
 
 	// An import that has failed, or has stored nothing, already reports the more useful cause.
-	err = write()
+	err = write(func(key string) { writes.Add(f.bucket, key) })
 	if releaseErr := release(); releaseErr != nil && err == nil && tally.Counts().Acked > 0 {
 		return exit.With(exit.Incomplete, fmt.Errorf("the records are stored, but %w", releaseErr))
 	}

@@ -99,7 +99,7 @@ type RestoreOptions struct {
 	// IgnorePolicy allows an existing bucket with another conflict policy. If that cannot keep a key's siblings, the
 	// latest wins.
 	IgnorePolicy bool
-	// IgnoreClaims allows a linearizable target even if the client's token cannot check every linearizable bucket for the
+	// IgnoreClaims allows a linearizable target even if the client's token cannot read and write a bucket that may have its
 	// claims of kv.Unique. Set it only if no program writes the restored keys with kv.Unique.
 	IgnoreClaims bool
 	// Tokens restores the access tokens too, including those revoked since. It needs a [Remote] cluster.

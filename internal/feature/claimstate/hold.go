@@ -26,13 +26,18 @@ const (
 	releaseTimeout = 10 * time.Second
 )
 
-// HoldOptions configure Hold. Targets and the functions are required.
+// HoldOptions configure Hold. Targets, Buckets and Open are required.
 type HoldOptions struct {
 	Targets []string // the buckets that the caller is about to write
 	Buckets func(context.Context) ([]wire.Bucket, error)
 	Open    func(bucket string) Bucket
+	// Claims describes a bucket that the caller's token cannot read. If it is nil or returns errors.ErrUnsupported,
+	// the claims may be in any such bucket.
+	Claims func(ctx context.Context, bucket string) (wire.Claims, error)
+	// Writes must have every key that the caller may have written when it calls release. If it is nil, all records are repaired.
+	Writes *Writes
 
-	// IgnoreForbidden skips the linearizable buckets that the caller's token cannot check or hold, instead of failing.
+	// IgnoreForbidden skips the claims that the caller's token cannot hold, instead of failing.
 	IgnoreForbidden bool
 }
 
@@ -42,6 +47,7 @@ type holder struct {
 	id         string
 	isNeedless bool              // no target is linearizable
 	held       map[string]string // State.Records, by bucket of claims
+	unreadable map[string]error  // the first rejection of a read, by bucket, because nodes log each
 	isWriting  bool              // the first round has ended
 	missed     string            // a bucket in which values could be claimed since then
 }
@@ -54,7 +60,7 @@ var errNoListing = errors.New("cannot list the buckets")
 //
 // If the cluster cannot be reached at all, Hold succeeds and keeps trying, as the caller's writes do.
 func Hold(ctx context.Context, o HoldOptions) (release func() error, err error) {
-	h := &holder{HoldOptions: o, id: rand.Text(), held: make(map[string]string)}
+	h := &holder{HoldOptions: o, id: rand.Text(), held: make(map[string]string), unreadable: make(map[string]error)}
 	if err := h.holdAll(ctx); err != nil && !errors.Is(err, errNoListing) {
 		return nil, errors.Join(err, h.releaseAll(ctx))
 	}
@@ -111,7 +117,7 @@ func (h *holder) holdAll(ctx context.Context) error {
 	}
 
 	var errs []error
-	var forbidden error // only the first, because a token for one bucket has one for every other
+	var forbidden error // only the first, because with nodes of 0.14.0 a token for one bucket has one for every other
 	for _, b := range buckets {
 		switch err := h.hold(ctx, b.Name); {
 		case err == nil:
@@ -129,26 +135,31 @@ func (h *holder) holdAll(ctx context.Context) error {
 func (h *holder) hold(ctx context.Context, bucket string) error {
 	records, isHeld := h.held[bucket]
 	if !isHeld {
-		state, err := Read(ctx, h.Open(bucket))
-		if err != nil || state.Modified.IsZero() {
+		claims, err := h.findClaims(ctx, bucket)
+		if err != nil || !h.isAffected(bucket, claims) {
 			return err
 		}
-
-		records = state.Records
-		if records != "" && !slices.Contains(h.Targets, records) && !slices.Contains(h.Targets, bucket) {
-			return nil
-		}
+		records = claims.Records
 	}
 
 	_, err := Edit(ctx, h.Open(bucket), func(state *State) bool {
-		if h.isWriting && state.IsRepaired {
+		_, isHolder := state.Holders[h.id]
+		hasGap := h.isWriting && !isHolder
+		wasRepaired := state.IsRepaired || state.IsPartial
+		if hasGap && wasRepaired {
 			h.missed = bucket
 		}
 
-		holders := make(map[string]time.Time)
-		maps.Copy(holders, state.Holders)
-		holders[h.id] = time.Time{}
-		*state = State{Records: records, Holders: holders}
+		next := State{Records: records, Holders: make(map[string]time.Time)}
+		maps.Copy(next.Holders, state.Holders)
+		next.Holders[h.id] = time.Time{}
+
+		// Only a repair of all records finds out whether a shared value still is, and which records have it.
+		mayBePartial := wasRepaired && state.Records == records && len(state.Shared) == 0
+		if mayBePartial && !hasGap && h.Writes != nil {
+			next.IsPartial, next.Written = true, state.Written
+		}
+		*state = next
 		return true
 	})
 	if err == nil {
@@ -157,13 +168,48 @@ func (h *holder) hold(ctx context.Context, bucket string) error {
 	return err
 }
 
+// findClaims describes the claims in a bucket. If the token cannot read it, findClaims succeeds only if they are not affected.
+func (h *holder) findClaims(ctx context.Context, bucket string) (wire.Claims, error) {
+	if h.unreadable[bucket] == nil {
+		state, err := Read(ctx, h.Open(bucket))
+		if !errors.Is(err, request.ErrForbidden) {
+			return state.Summary(), err
+		}
+		h.unreadable[bucket] = err
+	}
+	if h.Claims == nil || h.IgnoreForbidden {
+		return wire.Claims{}, h.unreadable[bucket]
+	}
+
+	claims, err := h.Claims(ctx, bucket)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported), err == nil && h.isAffected(bucket, claims):
+		return claims, h.unreadable[bucket]
+	default:
+		return claims, err
+	}
+}
+
+// isAffected reports whether a bucket has claims, and the caller may be about to write them or their records.
+func (h *holder) isAffected(bucket string, claims wire.Claims) bool {
+	hasRecords := claims.Records == "" || slices.Contains(h.Targets, claims.Records)
+	return claims.Exist && (hasRecords || slices.Contains(h.Targets, bucket))
+}
+
 // releaseAll ends the holds. Their states remain, so that the next holder finds them in its first round.
 func (h *holder) releaseAll(ctx context.Context) error {
 	var errs []error
 	for bucket, records := range h.held {
 		_, err := Edit(ctx, h.Open(bucket), func(state *State) bool {
+			_, isHolder := state.Holders[h.id]
 			delete(state.Holders, h.id)
-			*state = State{Records: records, Holders: state.Holders}
+
+			next := State{Records: records, Holders: state.Holders}
+			if isHolder && state.IsPartial {
+				next.IsPartial, next.Written = true, state.Written
+				h.Writes.addTo(&next, bucket)
+			}
+			*state = next
 			return true
 		})
 		if err != nil {

@@ -7,14 +7,34 @@
 //	        ▲                          │                       │
 //	        └─────TTL or release──── held ◀────────Hold────────┘
 //
-// Invariant: if the state is repaired, its repair began after every import and restore of its buckets had ended. Hold
-// erases State.Run, a repair makes progress only under the Run with which it began, and no new Run begins while the state is
-// held. A holder that is killed leaves a state that expires, and no import or restore writes Key, so a copy of a state
-// never counts.
+// # Invariant
 //
-// A holder cannot hold an absent state, because nothing else identifies a bucket of claims. It therefore looks for new states
-// in rounds, and their repair waits for NoticeDelay, unless there are no records. That depends on timing, so a holder fails
-// if a later round finds a repaired state.
+// If the state is repaired, every record has been repaired since an import or a restore last wrote it or any claim. If the
+// state is partial, that holds for all records but those in State.Written and those that its current holders write.
+//
+// Proof. Hold erases State.Run, a repair makes progress only under the Run with which it began, and no new Run begins while
+// the state is held. A repair therefore reads a record only after all holders have ended, and it reads all records or, in a
+// partial state, all of Written. A state becomes partial only from a repaired one, by a holder that has not written yet. It
+// stays partial only if each holder ends by adding the keys that it may have written, and has written no claim. Every other
+// end leaves a state that is not partial, and so needs a repair of all records:
+//
+//   - The hold of a killed or stalled holder expires with the key, or decode removes it and IsPartial together.
+//   - A holder that has written without a hold clears IsPartial when it gets one.
+//   - Release 0.14.0 does not know IsPartial, and drops it with every write, as a holder or as a repairer. A partial repair
+//     leaves State.Cursor empty, so a repairer of that release which takes it over begins with the first record.
+//
+// No import or restore writes Key, so a copy of a state never counts.
+//
+// # Finding the states
+//
+// Only its state identifies a bucket of claims, however Unique was opened. A holder reads the state of every linearizable
+// bucket. If its token may not, a node reads it and returns only State.Records. The holder fails if a state may concern its
+// targets and it cannot hold it, or if it cannot find that out.
+//
+// A holder cannot hold an absent state. It therefore looks for new states in rounds, and their repair waits for NoticeDelay,
+// unless there are no records. That depends on timing, so a holder fails if a later round finds that a repair has ended.
+//
+// The tests are those of Unique, in api/kv and cmd/henge.
 package claimstate
 
 import (
@@ -36,6 +56,10 @@ type State struct {
 	// Holders has the time at which each import or restore in progress last renewed its hold. The zero time is stored for
 	// the writer of this version, and read as Modified, so that only the cluster's clocks count.
 	Holders map[string]time.Time `json:"holders,omitempty"`
+
+	// IsPartial means that only the records in Written need a repair. Its keys are sorted, and need not be UTF-8.
+	IsPartial bool     `json:"partial,omitempty"`
+	Written   [][]byte `json:"written,omitempty"`
 
 	Run        string `json:"run,omitempty"`      // identifies the repair
 	IsNew      bool   `json:"new,omitempty"`      // the repair has created the state, and a holder may not have found it yet
@@ -87,6 +111,7 @@ func decode(siblings []request.Sibling) State {
 			state.Holders[id] = state.Modified
 		} else if state.Modified.Sub(renewed) > holdTTL {
 			delete(state.Holders, id)
+			state.IsPartial, state.Written = false, nil // nobody knows what that holder has written
 		}
 	}
 	return state

@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/feature/claimstate"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -89,6 +90,7 @@ type restoreRun struct {
 	view     clusterView
 	clock    clusterClock
 	targets  map[string]wire.Bucket // the cluster's buckets before the restore
+	writes   claimstate.Writes
 	failures []error
 }
 
@@ -380,7 +382,8 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	var lastFailure error
 	tally := &records.Tally{Started: time.Now()}
 	done := r.Track(p.Bucket, tally, total)
-	err = records.Import(ctx, input, r.cluster.Keys(p.As), tally, records.ImportOptions{
+	target := records.ReportWrites(r.cluster.Keys(p.As), func(key string) { r.writes.Add(p.As, key) })
+	err = records.Import(ctx, input, target, tally, records.ImportOptions{
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, RunID: rand.Text(), Now: r.clock.now,
 		KeepExisting: !r.Replace && p.catchUp == nil, DeleteExpired: p.catchUp != nil,
 		Documents: p.settings.Policy == ring.PolicyMerge, KeepLatest: resolved,
