@@ -21,7 +21,7 @@ func TestImport_ValidCSV(t *testing.T) {
 	const file = "id,a,b\n1,'@home',\"x\n2,b,y\n3,c,12\"\n"
 	wantContains(t, "rows in a cell", s.runStdin(exit.Failure, file, "import", "--key", "id").err, "--verbatim")
 	s.run(exit.NotFound, "get", "2")
-	wantContains(t, "apostrophe", s.runStdin(exit.OK, "id,a\n1,'@home'\n", "import", "--key", "id").err, "apostrophe", "--verbatim")
+	wantContains(t, "apostrophe", s.runStdin(exit.OK, "id,a\n1,'@home\n", "import", "--key", "id").err, "apostrophe", "--verbatim")
 	if r := s.runStdin(exit.OK, file, "import", "--key", "id", "--verbatim"); strings.Contains(r.err, "line") {
 		t.Errorf("got the messages %q", r.err)
 	}

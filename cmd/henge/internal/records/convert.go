@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -256,28 +255,4 @@ func isAmbiguousRow(row string) bool {
 		return true
 	}
 	return tableRule.MatchString(row) || tableFooter.MatchString(row)
-}
-
-// Spreadsheets evaluate cells that start with one of these characters as formulas (CSV injection). A leading apostrophe
-// prevents that. Cells that already look escaped get another apostrophe, so that escaping is reversible.
-var (
-	formulaPattern        = regexp.MustCompile(`^'*[=+\-@\t\r]`)
-	escapedFormulaPattern = regexp.MustCompile(`^'+[=+\-@\t\r]`)
-	negativeNumberPattern = regexp.MustCompile(`^-(0|[1-9][0-9]*)(\.[0-9]+)?$`)
-)
-
-// escapeFormula escapes a cell that a spreadsheet would evaluate. Negative numbers are left unchanged.
-func escapeFormula(cell string) string {
-	if formulaPattern.MatchString(cell) && !negativeNumberPattern.MatchString(cell) {
-		return "'" + cell
-	}
-	return cell
-}
-
-// unescapeFormula reverses escapeFormula.
-func unescapeFormula(cell []byte) []byte {
-	if escapedFormulaPattern.Match(cell) {
-		return cell[1:]
-	}
-	return cell
 }

@@ -144,7 +144,7 @@ func TestCSV_LinesThatLookLikeRows(t *testing.T) {
 		"three rows":        {header + "1,a,\"x\n2,b,y\n3,c,12\"\n4,d,e\n", Options{}, "4", []string{"line 2: each of the 3 lines"}},
 		"verbatim":          {header + "1,a,\"x\n2,b,y\n3,c,12\"\n", Options{Verbatim: true}, "1", nil},
 		"all quoted":        {header + "\"1\",\"a\",\"x\n2,b,y\n3,c,12\"\n", Options{}, "1", nil},
-		"apostrophe":        {header + "1,'@home',x\n2,'=1,y\n", Options{}, "1 2", []string{"line 2: removing the apostrophe"}},
+		"apostrophe":        {header + "1,'@home',x\n2,'=1,y\n", Options{}, "1 2", []string{"line 3: removing the apostrophe"}},
 		"part of tar magic": {header + "1," + strings.Repeat("x", 257-len(header+"1,m")) + "mustard,x\n", Options{}, "1", nil},
 		"part of Parquet's": {"PAR1,id\nx,1\n", Options{}, "1", nil},
 	} {
