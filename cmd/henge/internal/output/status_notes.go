@@ -122,7 +122,7 @@ func (s *Status) quarantineNotes() []string {
 		}
 		if a.Sets > 0 {
 			lines = append(lines, fmt.Sprintf("quarantine: %s keeps %d objects and %d hints (%d bytes): henge salvage list --url %s",
-				v.Name, a.Objects, a.Hints, a.Bytes, v.URL))
+				v.Name, a.Objects, a.Hints, a.Bytes, humanize.ShellCommand(v.URL)))
 		}
 	}
 	return lines
