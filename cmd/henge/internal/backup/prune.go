@@ -20,6 +20,7 @@ func (r *backupRun) applyRetention() (unconfirmed []string, err error) {
 		return nil, nil
 	}
 
+	cutoff := r.clock.start().Add(-r.Keep)
 	var buckets []string
 	for _, name := range r.dir.bucketNames() {
 		h := r.dir.Buckets[name]
@@ -27,13 +28,15 @@ func (r *backupRun) applyRetention() (unconfirmed []string, err error) {
 		case len(r.Buckets) > 0 && !slices.Contains(r.Buckets, name): // another job may retain it for longer
 		case !r.ConfirmKeep && h.isFarShorter(r.Keep, r.clock.start()):
 			unconfirmed = append(unconfirmed, name)
+		case r.dir.keepsOnlyDoubtful(name, cutoff): // they may lack writes that an older point has
+			h.Keep = r.Keep
 		default:
 			h.Keep = r.Keep
 			buckets = append(buckets, name)
 		}
 	}
 
-	n, err := r.dir.prune(r.clock.start().Add(-r.Keep), buckets)
+	n, err := r.dir.prune(cutoff, buckets)
 	switch {
 	case errors.Is(err, errInUse):
 		r.Notify("--keep postponed: " + err.Error())
@@ -52,6 +55,23 @@ func (h *History) isFarShorter(keep time.Duration, now time.Time) bool {
 		return keep < time.Hour && now.Sub(h.Files[0].Began) > 24*time.Hour
 	}
 	return keep < h.Keep/10
+}
+
+// keepsOnlyDoubtful reports whether pruning at cutoff would delete a bucket's last restore point without doubt, and leave
+// doubtful ones.
+func (d *Directory) keepsOnlyDoubtful(bucket string, cutoff time.Time) bool {
+	oldest, _ := d.pointAt(cutoff)
+	hasDoubtful := false
+	for _, p := range slices.Backward(d.Points) {
+		switch {
+		case p.Buckets == 0 || !p.covers(bucket):
+		case slices.Contains(p.Doubtful, bucket):
+			hasDoubtful = true
+		default:
+			return hasDoubtful && p.Began.Before(oldest.Began) && d.Buckets[bucket].lastEndedBy(p.Ended) >= 0
+		}
+	}
+	return false
 }
 
 // prune deletes the files of the given buckets that no restore point at or after cutoff needs, and returns their
