@@ -32,8 +32,8 @@ func (a *app) noteConfiguredFlags(cmd *cobra.Command) {
 	})
 }
 
-// affectsData reports whether a flag can change what a command of the given group deletes, saves or restores. It lists
-// the exceptions, so that a new flag gets a note by default.
+// affectsData reports whether a flag can change what a command of the given group lists, deletes, saves or restores. It
+// names the exceptions, so that a new flag gets a note by default.
 func affectsData(group, flag string) bool {
 	switch flag {
 	case "url", "pinned", "ca", "secret-file", "token-file", "token", "s3-endpoint", "s3-sse", "s3-sse-kms-key-id",
@@ -46,6 +46,8 @@ func affectsData(group, flag string) bool {
 	switch group {
 	case "put", "merge": // users export these two variables for them, and the receipt names the bucket
 		return !slices.Contains([]string{"bucket", "ttl"}, flag)
+	case "keys", "watch": // users export the bucket for reads, but another flag can leave out keys unnoticed
+		return flag != "bucket"
 	case "delete", "import", "export", "backup", "restore", "verify", "bucket", "index", "token", "salvage", "layout", "leave", "bench":
 		return true
 	}

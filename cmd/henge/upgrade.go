@@ -14,7 +14,8 @@ func (a *app) upgradeCommand() *cobra.Command {
 }
 
 func (a *app) upgradeFinalize() *cobra.Command {
-	return new(clusterFlags).withClient(&cobra.Command{
+	var f clusterFlags
+	return f.withClient(&cobra.Command{
 		Use:   "finalize",
 		Short: "Raise the format level now, after which the upgrade cannot be rolled back",
 		Long: `The cluster's format level rises by itself a day after its last member was upgraded, and
@@ -25,6 +26,7 @@ It fails while a member has not been upgraded, and does nothing if the level has
 		Example: `  henge upgrade finalize`,
 		Args:    noArgs,
 	}, func(ctx context.Context, c *client.Client, _ []string) error {
+		a.printNotice("cluster", f.describeURLs()) // the command line may not show it
 		if err := c.FinalizeUpgrade(ctx); err != nil {
 			return fmt.Errorf("upgrade finalize: %w", err)
 		}

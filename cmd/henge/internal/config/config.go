@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/hengedb/henge/internal/textfile"
 )
 
 // Prefix is the prefix of the environment variables that set flags.
@@ -57,7 +58,7 @@ func Apply(fs *pflag.FlagSet, environ []string, warn func(string)) error {
 
 // applyFile sets the flags that are still unset from the YAML file at path.
 func applyFile(fs *pflag.FlagSet, path string, warn func(string)) error {
-	raw, err := os.ReadFile(path)
+	raw, err := textfile.Read(path)
 	if err != nil {
 		return fmt.Errorf("configuration file: %w", err)
 	}
