@@ -87,6 +87,9 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
 	}
 
+	if err := a.waiveDiskReserve(ctx, &f.clusterFlags); err != nil {
+		return err
+	}
 	store, err := a.newStore(f.store, dir)
 	if err != nil {
 		return err

@@ -65,3 +65,14 @@ func TestRedirectedOutput_IsPrivate(t *testing.T) {
 		}
 	}
 }
+
+// An export with --out keeps the mode of the file that it replaces, even the bits that the umask would clear.
+func TestExport_OutKeepsMode(t *testing.T) {
+	s := startNode(t)
+	out := writeTempFile(t, "out", "")
+	must.Do(t, os.Chmod(out, 0o666))
+	s.run(exit.OK, "export", "--out", out)
+	if mode := must.Get(os.Stat(out))(t).Mode(); mode != 0o666 {
+		t.Errorf("the mode is now %v", mode)
+	}
+}

@@ -33,6 +33,7 @@ type app struct {
 
 	stderrTimeout time.Duration // bounds writing the final error to stderr; 0 means no limit
 	disks         vfs.FS        // reports free space; nil selects the real disks
+	lookup        hostLookup    // finds the machines of the nodes; nil selects the real resolver
 }
 
 // appKey is the key under which a command's context has its app.
@@ -92,7 +93,7 @@ try it, run "henge dev", which starts a local cluster.
 
 Every flag can also be set with an environment variable (HENGE_LOG_LEVEL for --log-level) or
 in the YAML file named by --config (log-level: debug). The command line takes precedence
-over the environment, and the environment over the file. A command that deletes, saves or
+over the environment, and the environment over the file. A command that lists, deletes, saves or
 restores data prints a note if the environment or the file changes which data that is.`,
 		SilenceErrors: true, SilenceUsage: true,
 		Args: unknownSubcommand, PersistentPreRunE: a.loadConfig,
