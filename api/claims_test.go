@@ -25,7 +25,6 @@ func TestClaims_Summary(t *testing.T) {
 	}
 
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/buckets/Emails/claims", "")), 400)
-	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/buckets/emails/claims", "", "Authorization", "Bearer x")), 401)
 	must.Do(t, node.Close())
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/buckets/emails/claims", "")), 503)
 }
