@@ -260,10 +260,15 @@ func TestUnique_InterruptedPartialRepair(t *testing.T) {
 // In a random order, imports of both releases begin, write, end and are killed, and callers repair. No caller gets the
 // address of an imported record.
 func TestUnique_RandomImports(t *testing.T) {
-	seed := seeds.Next(t)
-	steps := seeds.Count(t, 3000)
+	random := rand.New(rand.NewPCG(seeds.Next(t), 0))
+	for range seeds.Count(t, 10) {
+		runRandomImports(t, random)
+	}
+}
+
+func runRandomImports(t *testing.T, random *rand.Rand) {
+	const steps = 300 // each full repair reads all records, so longer runs would take quadratic time
 	withImporter(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
-		random := rand.New(rand.NewPCG(seed, 0))
 		var running []*listingImport
 		var unchecked []string
 		checked := 0
