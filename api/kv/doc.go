@@ -15,6 +15,9 @@
 //	_, err = orders.Create(ctx, "bob", Order{})                        // henge.ErrPrecondition if the key exists
 //	_, err = orders.Put(ctx, "bob", Order{}) // overwrites; kv.Put does so with bytes
 //
+// An update is not a transaction, and its function may run several times, so that must have no side effects and must not
+// write to any key.
+//
 // A linearizable bucket rejects calls on the minority side of a network partition, so keep data that must stay writable
 // there, such as carts and sessions, in an ordinary or merge bucket, which accepts writes on every side that has two
 // nodes. For an ordinary bucket, set JSON.Merge, which reconciles those writes.

@@ -50,12 +50,14 @@ func (h Handle) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[reque
 	return h.Bucket.Scan(ctx, o)
 }
 
-// Update replaces a key's siblings with the result of merge. Its reads and writes use the handle's defaults.
+// Update replaces a key's siblings with the result of merge. Its reads and writes use the handle's defaults. It is not a
+// transaction, and merge may run several times, so it must have no side effects and must not write to any key.
 func (h Handle) Update(ctx context.Context, key string, merge func([]request.Sibling) ([]byte, error)) (request.Receipt, error) {
 	return request.Update(ctx, withQueues(h, updater{canMerge: true}), key, merge)
 }
 
-// UpdateWith is like [Handle.Update], but merge also sets the content type, metadata and expiry of the new value.
+// UpdateWith is like [Handle.Update], but merge also sets the content type, metadata and expiry of the new value. It too
+// must have no side effects and must not write to any key.
 func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request.Sibling) (request.Merged, error)) (request.Receipt, error) {
 	return request.UpdateWith(ctx, withQueues(h, updater{canMerge: true}), key, merge)
 }
