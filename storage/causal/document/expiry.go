@@ -95,7 +95,9 @@ func (d *Document) newExpiryEntry(w *Writer, live []causal.Sibling) causal.Sibli
 	since := w.Now
 	var setAt, basis causal.Stamp
 	for _, old := range siblingsOf(w.stored) {
-		isCurrent := !old.Tombstone && len(live) > 0 && !causal.IsExpired(lifetimes.EntryExpiry(&old), w.Now)
+		// An entry that guards against a stale expiry must go on doing so after all fields have expired; see beginExpiry.
+		isGuard := w.Effect == SetFieldExpiry && old.HasBasis() && old.Expiry == 0
+		isCurrent := !old.Tombstone && (len(live) > 0 || isGuard) && !causal.IsExpired(lifetimes.EntryExpiry(&old), w.Now)
 		if isCurrent {
 			since = min(since, old.WriteTime())
 		}

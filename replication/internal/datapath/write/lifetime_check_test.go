@@ -151,7 +151,8 @@ func (s *lifetimeSearch) losesLatestWrite(st *lifetimeState, shown string, tick 
 	kind := st.latestKind
 	inheritsExpiry := s.bucket.TTLScope == ring.TTLScopeDocument && kind.op == datapath.OpMerge && kind.ttl == 0
 	if s.bucket.TTLScope == ring.TTLScopeAuto { // a coordinator that has missed a document's expiry does not renew it
-		inheritsExpiry = kind.op == datapath.OpMerge && s.bucket.TTLMillis == 0
+		mayLackExpiry := s.bucket.TTLMillis == 0 || kind.hasTTLOfEdits() && st.latestObject.Lifetimes() == nil
+		inheritsExpiry = kind.op == datapath.OpMerge && mayLackExpiry
 	}
 	name := nameOfWrite(st.written - 1)
 	return !inheritsExpiry && !kind.isUpdate && strings.Contains(s.show(st.latestObject, tick), name) && !strings.Contains(shown, name)
