@@ -110,7 +110,8 @@ var expiringBuckets = map[string]henge.BucketSettings{
 	"siblings":       {},
 	"lww":            {Policy: henge.PolicyLWW},
 	"linearizable":   {Linearizable: true},
-	"field scope":    {Policy: henge.PolicyMerge},
+	"auto scope":     {Policy: henge.PolicyMerge},
+	"field scope":    {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeField},
 	"document scope": {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeDocument},
 }
 
