@@ -34,7 +34,7 @@ var traitChances = map[string]float64{
 	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
 	features.WithPartitionKeys: 0.3, withCustomHTTP: 0.15,
 	features.WithLinearizable: 0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
-	features.WithQuietPeriods: 0.4, features.WithUpgrade: 0.25,
+	features.WithQuietPeriods: 0.4, features.WithUpgrade: 0.25, features.WithAutomaticScope: 0.7,
 }
 
 const (

@@ -30,6 +30,7 @@ const (
 	WithProxy           = "faulty proxy" // most of those write through a proxy
 	WithFieldTTLs       = "field TTLs"
 	WithDocumentScope   = "document TTL scope"
+	WithAutomaticScope  = "automatic TTL scope"            // see Config.scopeLike
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
 	WithAutoBuckets     = "auto buckets"                   // the default, unless a bucket is dropped
 	WithQuietPeriods    = "quiet periods"                  // see Config.drawQuietPeriods
@@ -168,7 +169,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		b.Policy = new(ring.PolicyLWW)
 	case model.DocumentBucket:
 		b.Policy = new(ring.PolicyMerge)
-		b.TTLScope = new(ring.TTLScopeField)
+		b.TTLScope = new(c.scopeLike(ring.TTLScopeField))
 		if c.Enabled[WithDocumentScope] {
 			b.TTLScope = new(ring.TTLScopeDocument)
 		}
@@ -176,7 +177,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 	case model.BasketBucket:
 		b.Policy = new(ring.PolicyMerge)
 		b.TTL = new(model.LongTTL.String())
-		b.TTLScope = new(ring.TTLScopeDocument)
+		b.TTLScope = new(c.scopeLike(ring.TTLScopeDocument))
 		return b, c.Enabled[SequentialDocuments]
 	case model.CounterBucket:
 		b.Policy = new(ring.PolicyLWW)
@@ -194,6 +195,15 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		return b, c.Enabled["quotas"]
 	}
 	return b, true
+}
+
+// scopeLike returns the TTL scope of a bucket whose calls mean the same in the given scope as in the automatic one. A cluster
+// that is being upgraded cannot have that yet.
+func (c *Config) scopeLike(scope string) string {
+	if c.Enabled[WithAutomaticScope] && !c.Enabled[WithUpgrade] {
+		return ring.TTLScopeAuto
+	}
+	return scope
 }
 
 // hasCoordinator reports whether a bucket sets a coordinator throughout the run.

@@ -46,7 +46,7 @@ func (o *Options) featureConfig() features.Config {
 		Enabled: map[string]bool{
 			features.WithTTLs: true, features.WithFieldTTLs: true, features.WithLargeValues: true, features.WithStrict: true,
 			features.WithHTTP: true, features.WithProxy: true, features.WithLinearizable: o.Workload == combinedLinearizableWorkload,
-			features.WithUpgrade: o.Old != "",
+			features.WithUpgrade: o.Old != "", features.WithAutomaticScope: true,
 		},
 	}
 	for _, f := range features.All() {
