@@ -34,7 +34,7 @@ func TestAfterPut_CoversOnlyOwnWrites(t *testing.T) {
 	o = withEntries(withEntries(o, 2, OpID{4}, 1), 2, OpID{5}, 1)
 	seen.Context = seen.Context.AfterPut(o, OpID{5})
 
-	seen.Description = &Description{Fields: NewFingerprint(HashSet{7: true}), Expiry: 99}
+	seen.Description = &Description{Fields: NewFingerprint([]uint64{7}), Expiry: 99}
 	seen.HasCounters = true
 	parsed := must.Get(ParseToken(seen.Token(nil, "b", 1, "k"), nil, "b", 1, "k"))(t)
 	if !reflect.DeepEqual(parsed, seen) {

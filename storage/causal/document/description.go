@@ -1,9 +1,6 @@
 package document
 
 import (
-	"bytes"
-	"hash/fnv"
-	"maps"
 	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -29,10 +26,9 @@ type Put struct {
 // Receipt returns the context with which the client continues from its value, and reports whether the document is exactly that
 // value. o is the object after the put or any later one, as a retry finds it, and live has its live entries.
 func (p Put) Receipt(o *causal.Object, live []causal.Sibling) (next causal.Seen, isExact bool) {
-	value := compactJSON(p.Value)
-	fields := hashFields(value)
-	shown, err := ForReads.Show(live) // a read reports the error
-	isExact = err == nil && (bytes.Equal(shown, value) || maps.Equal(hashFields(shown), fields))
+	fields := hashFields(compactJSON(p.Value))
+	d, err := Of(live) // a read reports the error
+	isExact = err == nil && areEqualSets(d.hashFields(ForReads), fields)
 
 	// The entries that a put without a context has left in place are known only if nothing has changed since.
 	next.Context = causal.IncompleteContext()
@@ -62,40 +58,3 @@ func (p Put) hasSameEntries(o *causal.Object, live []causal.Sibling, seen causal
 	}
 	return p.Seen.Description == nil || o.HasEntriesOf(p.Seen)
 }
-
-// hashFields returns the hashes of the leaves of a compact object, which may be nil.
-func hashFields(object []byte) causal.HashSet {
-	hashes := make(causal.HashSet)
-	if object != nil {
-		new(fieldHasher).addFields(hashes, "", object)
-	}
-	return hashes
-}
-
-// A fieldHasher computes the members of a fingerprint. Clients hold these across upgrades, so they must never change, and
-// neither must canonicalEncoder. The zero value is ready to use.
-type fieldHasher struct{ encoder canonicalEncoder }
-
-func (h *fieldHasher) addFields(hashes causal.HashSet, at path, value []byte) {
-	if !isLeaf(value) {
-		for name, field := range maps.Collect(children(value)) { // of two fields with one name, the last counts
-			h.addFields(hashes, at.childPath(name), field)
-		}
-		return
-	}
-
-	hashes[h.hash(at, value)] = true
-	if value[0] == '[' {
-		hashes[hashAnyArray(at)] = true
-	}
-}
-
-// hash returns the hash of a leaf, which is the same for all spellings of its value.
-func (h *fieldHasher) hash(at path, value []byte) uint64 {
-	state := fnv.New64a()
-	_, _ = state.Write(h.encoder.encode(value)) // hash writes never fail
-	return causal.HashPair(causal.HashPair(at.hash(), 0), state.Sum64())
-}
-
-// hashAnyArray stands for any array at a path. It tells a put whether its client has changed an array, or has written a new one.
-func hashAnyArray(at path) uint64 { return causal.HashPair(at.hash(), 1) }
