@@ -41,7 +41,7 @@ func TestSimulation_Documents(t *testing.T) {
 func TestSimulation_SequentialDocuments(t *testing.T) {
 	forced := only(features.SequentialDocuments)
 	forced[features.WithQuietPeriods] = true
-	checkPreset(t, []string{"sequential: reads", wroteAfterQuiet}, func(seed uint64) config { return drawConfig(seed, forced) })
+	checkPreset(t, []string{"sequential: reads", wroteAfterQuiet, features.UndoSaved}, func(seed uint64) config { return drawConfig(seed, forced) })
 }
 
 // Puts are sent just after network partitions that strike during layout changes, and must succeed on any side with

@@ -108,11 +108,11 @@ func hasUnseenFold(o *causal.Object, others map[Node]*causal.Object) bool {
 	return false
 }
 
-// keepBasketBusy increments a document across the rollouts, and puts it back with the context of a listing. It begins another
-// one after an unknown outcome, which ends the check of a document.
+// keepBasketBusy increments a document across the rollouts, and puts it back with the context of a listing or a receipt. It
+// begins another one after an unknown outcome, which ends the check of a document.
 func keepBasketBusy(c *session) {
 	key := c.newKey(SequencePrefix)
-	kinds := []string{"inc", "inc", "put back"}
+	kinds := []string{"inc", "inc", "inc", "put back", "save"}
 	for c.think(draw.Between(c.r, time.Microsecond, maxBusyInterval)) {
 		step := c.drawSession(c.r, c.feature, c.DrawNode(c.r), model.BasketBucket, key)
 		step.maxAttempts = maxUpdateAttempts

@@ -47,7 +47,7 @@ func editSequentially(c *session) {
 	key := c.newKey(SequencePrefix) // that prefix exposes the key to the faults of single keys
 	maxPause := draw.Pick(c.r, time.Millisecond, 200*time.Millisecond, 2*time.Second)
 	useStrongQuorums := c.r.IntN(2) == 0
-	kinds := []string{"inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete", "reset", "reset"}
+	kinds := []string{"inc", "inc", "inc", "inc", "set", "set", "patch", "object", "object", "drop", "drop", "add", "remove", "put", "update", "update", "delete", "reset", "reset", "save", "save"}
 
 	for range 4 + c.r.IntN(8) {
 		step := c.drawSession(c.r, c.feature, c.node, model.BasketBucket, key)
@@ -126,6 +126,8 @@ func (c *session) writeBasket(kind string, n int64) *model.Operation {
 		return c.updateBasket(n)
 	case "reset":
 		return c.resetEggs(n)
+	case "save":
+		return c.saveAndUndo(name, n)
 	case "put back":
 		return c.putBasketBack(name, n)
 	}
