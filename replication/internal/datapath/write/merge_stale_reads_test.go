@@ -1,0 +1,38 @@
+package write_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/testutil/must"
+	"github.com/hengedb/henge/replication/internal/nodetest"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+)
+
+// These tests check puts with a context whose coordinator knows less than their client: after a missed renewal, a GC round or
+// a retry.
+
+// afterMissedRenewal lets the document expire on one side of a network partition, while the other renews it. The context is from
+// before the partition.
+func afterMissedRenewal(t *testing.T, first, want string, writes func(renewed, expired storedDocument, read request.Context)) {
+	t.Helper()
+	inPartition(t, first, want, func(t *testing.T, key storage.Key, one, other *nodetest.Node) {
+		expired, renewed := storedDocument{t, one, key}, storedDocument{t, other, key}
+		read := expired.read()
+		must.Do(t, one.MergeUpdate(t, key, `{}`, request.WriteOptions{TTL: time.Second}))
+		time.Sleep(10 * time.Millisecond)
+		must.Do(t, other.MergeUpdate(t, key, `{}`, request.WriteOptions{TTL: time.Hour}))
+		time.Sleep(time.Second)
+		writes(renewed, expired, read)
+	})
+}
+
+// A put does not create the document anew where it may only seem to have expired, because that would revert all fields.
+func TestChanges_MissedRenewalRevertsNothing(t *testing.T) {
+	afterMissedRenewal(t, `{"note":"x","state":"new"}`, `{"note":"x","state":"shipped"}`, func(renewed, expired storedDocument, read request.Context) {
+		renewed.update(`{"set":{"state":"shipped"}}`)
+		time.Sleep(10 * time.Millisecond)
+		expired.expectRejected(`{"note":"y","state":"new"}`, read)
+	})
+}
