@@ -36,3 +36,11 @@ func TestChanges_MissedRenewalRevertsNothing(t *testing.T) {
 		expired.expectRejected(`{"note":"y","state":"new"}`, read)
 	})
 }
+
+// A put removes a nested field that only seems to have expired.
+func TestChanges_MissedRenewalKeepsRemoval(t *testing.T) {
+	afterMissedRenewal(t, `{"lines":{"a":1,"b":1}}`, `{"lines":{"a":1},"views":1}`, func(_, expired storedDocument, read request.Context) {
+		expired.update(`{"inc":{"views":1}}`)
+		must.Get(expired.tryPut(`{"lines":{"a":1}}`, read))(expired.t)
+	})
+}
