@@ -33,15 +33,14 @@ func isRemovedElement(records []causal.ReplacedEntry, at path, element []byte) b
 // elementsOfNode returns the elements of the array at n, even if a value of another type hides it.
 func elementsOfNode(n *node, r Renderer) [][]byte { return splitArray(n.appendArray(nil, r)) }
 
-// mayRestoreElement reports whether a result of withoutRemovedElements may still have an element that the client has read and
-// that is gone. The array at n must differ from that read.
-func (w *Writer) mayRestoreElement(n *node, array []byte) bool {
+// mayRestoreElement reports whether the elements that a result of withoutRemovedElements adds to n may include one that the
+// client has read and that is gone. The array at n must differ from that read.
+func (w *Writer) mayRestoreElement(n *node, added [][]byte) bool {
 	// Of two values that were set as a whole, the later is shown, whatever has become of the elements.
 	if slices.ContainsFunc(n.entries, func(e entry) bool { return e.ContentType == kindRegister && !w.mayReplace(&e) }) {
 		return false
 	}
 
-	added := slices.DeleteFunc(splitArray(array), newJSONSet(elementsOfNode(n, w.Renderer)).has)
 	if len(added) == 0 {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hengedb/henge/internal/testutil/must"
 	"github.com/hengedb/henge/replication/internal/nodetest"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -42,5 +43,23 @@ func TestChanges_MissedRenewalKeepsRemoval(t *testing.T) {
 	afterMissedRenewal(t, `{"lines":{"a":1,"b":1}}`, `{"lines":{"a":1},"views":1}`, func(_, expired storedDocument, read request.Context) {
 		expired.update(`{"inc":{"views":1}}`)
 		must.Get(expired.tryPut(`{"lines":{"a":1}}`, read))(expired.t)
+	})
+}
+
+// A GC round before the read does not keep a put from appending to an array from which another client has removed an element.
+func TestChanges_AppendAfterPruning(t *testing.T) {
+	nodetest.RunWithBucket(t, ring.PolicyMerge, func(t *testing.T, c *nodetest.Cluster, key storage.Key, p []*nodetest.Node) {
+		d := storedDocument{t, p[0], key}
+		d.update(`{"set":{"a":0}}`, `{"set":{"a":1},"add":{"tags":["x","y"]}}`)
+		c.SetOneSecondGrace(t)
+		for began := time.Now(); must.Get(p[0].Store.Read(t.Context(), key))(t).History != nil; time.Sleep(time.Second) {
+			if time.Since(began) > 10*time.Minute {
+				t.Fatal("the document was not pruned")
+			}
+		}
+
+		read := d.read()
+		d.update(`{"remove":{"tags":["y"]}}`)
+		d.save(`{"a":1,"tags":["x","y","z"]}`, read, `{"a":1,"tags":["x","z"]}`)
 	})
 }
