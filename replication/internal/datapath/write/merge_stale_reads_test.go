@@ -1,6 +1,7 @@
 package write_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -61,5 +62,19 @@ func TestChanges_AppendAfterPruning(t *testing.T) {
 		read := d.read()
 		d.update(`{"remove":{"tags":["y"]}}`)
 		d.save(`{"a":1,"tags":["x","y","z"]}`, read, `{"a":1,"tags":["x","z"]}`)
+	})
+}
+
+// A client that follows the ETags of its receipts, but keeps its first context, is told that it cannot undo its put.
+func TestChanges_ConditionalUndoWithFirstContext(t *testing.T) {
+	const first = `{"public":false}`
+	runWithDocument(t, func(t *testing.T, d storedDocument) {
+		receipt := putDocument(t, d.node, d.key, first, request.WriteOptions{})
+		o := request.WriteOptions{Context: receipt.Context, IfMatch: receipt.ETag}
+		o.IfMatch = putDocument(t, d.node, d.key, `{"public":true}`, o).ETag
+
+		if _, err := d.node.Put(t.Context(), d.key.Bucket, d.key.Key, []byte(first), o); !errors.Is(err, request.ErrPrecondition) {
+			t.Errorf("the undo returned %v", err)
+		}
 	})
 }
