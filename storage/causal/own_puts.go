@@ -87,7 +87,26 @@ func (c Context) AfterPut(o *Object, op OpID) Context {
 		own.isIncomplete = true
 	}
 	c.own = own
+
+	// A retry can follow writes that have derived entries from those of the put, and spansOf does not find these.
+	if isFound && record != o.Ops[0] && o.hasUncoveredOrigin(c, record.Dot) {
+		own.isIncomplete = true
+	}
 	return c
+}
+
+// hasUncoveredOrigin reports whether a derived entry or a removed element has an origin that c does not cover, and that may
+// belong to the put with the given last dot.
+func (o *Object) hasUncoveredOrigin(c Context, last Dot) bool {
+	isUncovered := func(d Dot) bool { return d.Actor == last.Actor && d.Counter < last.Counter && !c.Covers(d) }
+	for dot := range o.originDots() {
+		if isUncovered(dot) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(o.History.list(), func(r ReplacedEntry) bool {
+		return r.Kind == ReplacedElement && r.IsElement() && isUncovered(r.Entry)
+	})
 }
 
 // refersTo reports whether the document has a value that the dots have set, or the record of an element that they have set or

@@ -78,3 +78,21 @@ func TestChanges_ConditionalUndoWithFirstContext(t *testing.T) {
 		}
 	})
 }
+
+// A retry cannot tell that an array, from which another client has removed elements, is that of its first attempt. A put with
+// its receipt's context must neither leave that array, nor bring the elements back.
+func TestChanges_RetryAfterRemovedElement(t *testing.T) {
+	const value = `{"tags":["x","y"],"z":1}`
+	for _, removal := range []string{`{"remove":{"tags":["y"]}}`, `{"remove":{"tags":["x","y"]}}`} {
+		runWithDocument(t, func(t *testing.T, d storedDocument) {
+			d.update(`{"set":{"z":0}}`)
+			o := request.WriteOptions{Context: d.read(), OpID: "put"}
+			putDocument(t, d.node, d.key, value, o)
+			d.update(removal)
+
+			retry := putDocument(t, d.node, d.key, value, o)
+			d.expectRejected(`{"z":1}`, retry.Context)
+			d.expectRejected(`{"tags":["x","y","w"],"z":1}`, retry.Context)
+		})
+	}
+}
