@@ -96,3 +96,15 @@ func TestChanges_RetryAfterRemovedElement(t *testing.T) {
 		})
 	}
 }
+
+// The client of a put without a context knows all entries, even if reads list a set's elements in another order.
+func TestChanges_ReorderedSetWithoutContext(t *testing.T) {
+	runWithDocument(t, func(t *testing.T, d storedDocument) {
+		d.update(`{"set":{"a":1},"add":{"s":["x"]},"ttl":{"s":"1h"}}`)
+		context := d.save(`{"a":1,"s":["x","y"]}`, "", `{"a":1,"s":["y","x"]}`)
+		context = d.save(`{"a":2,"s":["x","y"]}`, context, `{"a":2,"s":["y","x"]}`)
+
+		must.Get(d.node.Delete(t.Context(), d.key.Bucket, d.key.Key, request.WriteOptions{Context: context}))(t)
+		d.node.MustMiss(t, d.key.Bucket, d.key.Key)
+	})
+}
