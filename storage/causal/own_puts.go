@@ -109,6 +109,14 @@ func (o *Object) hasUncoveredOrigin(c Context, last Dot) bool {
 	})
 }
 
+// sharesExpiryWithUnseen reports whether a delete with the given context must keep the document's expiry entries. A receipt can
+// cover the only one, which its put has written, and yet miss the fields of others that expire with it.
+func (o *Object) sharesExpiryWithUnseen(seen Context) bool {
+	return seen.HasOwnPuts() && slices.ContainsFunc(o.Siblings, func(s Sibling) bool {
+		return !s.Tombstone && s.ContentType != ExpiryEntry && !o.IsSeenBy(seen, &s)
+	})
+}
+
 // refersTo reports whether the document has a value that the dots have set, or the record of an element that they have set or
 // removed. Otherwise it no longer matters whether a context covers them.
 func (o *Object) refersTo(s span) bool {
