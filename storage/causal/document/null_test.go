@@ -2,7 +2,7 @@ package document
 
 import "testing"
 
-// A null from below format level 12 that has won a conflict takes any edit. Members that its writer had not seen survive, but
+// A null that has won a conflict takes any edit. Members that its writer had not seen survive, but
 // replaced values do not return.
 func TestNull_AfterConflict(t *testing.T) {
 	for _, tc := range []struct{ loser, update, want string }{
@@ -14,9 +14,6 @@ func TestNull_AfterConflict(t *testing.T) {
 		{`{"set":{"f":"x"}}`, `{"remove":{"f/a":[1]}}`, `{"f":null}`},
 	} {
 		r := mergeConcurrent(t, `{"f":0}`, `{"drop":["f"],`+tc.loser[1:], `{"set":{"f":null}}`)
-		for i := range r.o.Siblings {
-			r.o.Siblings[i].Meta = nil // removes the mark
-		}
 		must(t, r.update(t, tc.update))
 		if got := r.readJSON(t); got != tc.want {
 			t.Errorf("%s, then %s: got %s, want %s", tc.loser, tc.update, got, tc.want)
@@ -39,25 +36,39 @@ func TestNull_RetriedWrite(t *testing.T) {
 	}
 }
 
-// A null loses against every concurrent value, but replaces what its writer has seen, and dates the objects around it.
+// A null in a put with a context loses against every concurrent value, but replaces what its writer has seen. One that an update
+// sets wins by its timestamp.
 func TestNull_LosesOnlyAgainstConcurrentValues(t *testing.T) {
-	const setNull = `{"set":{"l":null}}`
-	for other, want := range map[string]string{
-		`{"set":{"l":"s"}}`:    `{"l":"s"}`,
-		`{"set":{"l/a":1}}`:    `{"l":{"a":1}}`,
-		`{"add":{"l":["x"]}}`:  `{"l":["x"]}`,
-		`{"inc":{"l":1}}`:      `{"l":1}`,
-		`{"set":{"l/a":null}}`: `{"l":{"a":null}}`,
+	start := snapshot{actor: 1}.mustWrite(t, `{"set":{"a":1}}`)
+	for update, want := range map[string]string{
+		`{"set":{"l":"s"}}`:    `{"a":1,"l":"s"}`,
+		`{"set":{"l/a":1}}`:    `{"a":1,"l":{"a":1}}`,
+		`{"add":{"l":["x"]}}`:  `{"a":1,"l":["x"]}`,
+		`{"inc":{"l":1}}`:      `{"a":1,"l":1}`,
+		`{"set":{"l/a":null}}`: `{"a":1,"l":{"a":null}}`,
 	} {
-		one, _, merged := snapshot{actor: 1}.concurrently(t, other, setNull)
-		if got := merged.text(); got != want {
-			t.Errorf("a null beside %s gives %s, want %s", other, got, want)
+		const cleared = `{"a":1,"l":null}`
+		updated, _, merged := start.concurrently(t, update, `{"set":{"l":null}}`)
+		if got := merged.text(); got != cleared {
+			t.Errorf("a null that is set beside %s gives %s", update, got)
 		}
-		if got := one.mustWrite(t, setNull).text(); got != `{"l":null}` {
-			t.Errorf("a null after %s gives %s", other, got)
+
+		for read, want := range map[*heldRead]string{start.read(): want, updated.read(): cleared} {
+			s, err := updated.write("put "+cleared, read)
+			must(t, err)
+			if got := s.text(); got != want {
+				t.Errorf("a put of a null after %s gives %s, want %s", update, got, want)
+			}
 		}
-		if got := (snapshot{actor: 1}).mustWrite(t, setNull, other).text(); got != want {
-			t.Errorf("a null before %s gives %s, want %s", other, got, want)
-		}
+	}
+}
+
+// A null that loses in its own field still dates the objects around it.
+func TestNull_DatesItsObject(t *testing.T) {
+	start := snapshot{actor: 1}.mustWrite(t, `{"set":{"a":1}}`)
+	s, err := start.mustWrite(t, `{"set":{"l":"s"}}`).write(`put {"a":1,"l":{"b":null}}`, start.read())
+	must(t, err)
+	if got := s.text(); got != `{"a":1,"l":{"b":null}}` {
+		t.Errorf("the document is %s", got)
 	}
 }

@@ -289,6 +289,37 @@ func TestChanges_NullHidesNoConcurrentValue(t *testing.T) {
 	})
 }
 
+// A null that an update sets clears a value that its node has missed.
+func TestChanges_SetNullWinsByTime(t *testing.T) {
+	inPartition(t, `{"note":"x"}`, `{"note":"x","token":null}`, func(t *testing.T, key storage.Key, one, other *nodetest.Node) {
+		storedDocument{t, one, key}.update(`{"set":{"token":"secret"}}`)
+		time.Sleep(10 * time.Millisecond)
+		storedDocument{t, other, key}.update(`{"set":{"token":null}}`)
+	})
+}
+
+// A delete with the context of a receipt leaves the fields of others, and they still expire with the document.
+func TestChanges_DeleteKeepsExpiryOfRest(t *testing.T) {
+	withAutoDocument(t, 3, 0, func(auto autoDocument) {
+		t := auto.t
+		d := storedDocument{t, auto.nodes[1], auto.key}
+		d.update(`{"set":{"a":"p"}}`)
+		read := d.read()
+		d.update(`{"set":{"b":"x"}}`)
+		receipt := must.Get(d.node.Put(t.Context(), d.key.Bucket, d.key.Key, []byte(`{"a":"q"}`), request.WriteOptions{Context: read, TTL: time.Minute}))(t)
+		must.Get(d.node.Delete(t.Context(), d.key.Bucket, d.key.Key, request.WriteOptions{Context: receipt.Context}))(t)
+
+		rest := must.Get(d.node.Get(t.Context(), d.key.Bucket, d.key.Key, request.ReadOptions{}))(t)
+		if got := string(rest.Latest()); got != `{"b":"x"}` {
+			t.Errorf("the delete has left %s", got)
+		}
+		time.Sleep(time.Minute)
+		if _, err := d.node.Get(t.Context(), d.key.Bucket, d.key.Key, request.ReadOptions{}); !request.IsAbsent(err) {
+			t.Errorf("a get after the TTL returned %v", err)
+		}
+	})
+}
+
 // putBesideExpiringField checks that a put without a TTL makes no field permanent, although another client has replaced the only
 // permanent field of its read.
 func putBesideExpiringField(t *testing.T, d storedDocument) {
