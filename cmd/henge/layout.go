@@ -173,7 +173,13 @@ func (a *app) layoutStageReplicas() *cobra.Command {
 		Short: "Change the replication factor",
 		Long: `Changes the number of copies of each key. The cluster needs at least N members, so stage new
 nodes before this step, and removals after it. The plan shows the disk use and the tolerated
-failures. Reverting the change returns every partition to the old factor.`,
+failures. Reverting the change returns every partition to the old factor, which can mean
+copying partitions again.
+
+The step is rejected if a default r or w exceeds N, or would be a minority in a linearizable
+bucket. If the cluster has such a bucket, lowering N makes the remaining replicas read all
+their data once, and rewrite that bucket's keys. The first get or backup of each of those keys
+then costs as much as a write.`,
 		Example: "  henge layout stage replicas 3",
 		Args:    exactArgs("the replication factor"), ValidArgsFunction: cobra.NoFileCompletions,
 	}, func(ctx context.Context, c *client.Client, args []string) error {

@@ -30,7 +30,9 @@ func (a *app) leaveCommand() *cobra.Command {
 		Long: `Makes the given nodes hand over their data and leave the cluster, without asking for
 confirmation. Run it before you scale down. It first waits for a layout change in progress,
 and fails if other steps are staged. Interrupting the command does not stop a removal that
-has started; run it again to wait for that.`,
+has started; run it again to wait for that.
+
+The command also fails if a default r or w exceeds the number of members that would remain.`,
 		Example: `  henge leave henge-3 henge-4
   henge leave henge-1 henge-2 --allow-fewer-copies`,
 		Args: func(cmd *cobra.Command, args []string) error {

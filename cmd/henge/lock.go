@@ -35,7 +35,21 @@ func (a *app) lockCommand() *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long: `Runs the command with the fencing token in HENGE_LOCK_TOKEN, and exits with its exit code. Exits
 with 4 if the lock is still held after --wait, or if it is lost; the command then gets SIGTERM,
-and SIGKILL after --kill-after.`,
+and SIGKILL after --kill-after.
+
+On Linux, the job is the command and all its descendants, except those that run as another user.
+On other systems it is the command alone, so a script should exec its last step. Windows kills
+instead of sending SIGTERM.
+
+At Ctrl-C, the lock is held while the job handles the terminal's SIGINT. Processes that the signal
+did not reach get SIGTERM once the command has exited. At SIGTERM, or at SIGINT outside a
+terminal's foreground, the job gets SIGTERM, and the lock is held until it has ended. In both
+cases, a second signal kills the job. SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are forwarded to the
+command. On Linux, the job is also killed if henge lock is killed, or is suspended until its lease
+ends.
+
+When the command exits by itself, the lock is released, and background processes continue without
+it. If the command cannot start, the lock is released at once, despite --min-hold.`,
 		Example: `  henge lock nightly --wait 0 --min-hold 10m --held-exit-code 0 -- ./report.sh`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
