@@ -21,7 +21,7 @@ const (
 	NoResponse       Reason = "no response" // from a new node
 )
 
-// The reasons for waits that need an operator if they last. docs/membership.md lists the remedies.
+// The reasons for waits that need an operator if they last. docs/membership.md lists those that need a decision.
 const (
 	StillRunning        Reason = "still running"
 	OtherMemberDown     Reason = "another member is down"
