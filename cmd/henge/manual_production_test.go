@@ -20,7 +20,7 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
-// The columns of the tables in production.md.
+// The columns of the tables in deploy.md.
 const (
 	serverColumn   = 2
 	embeddedColumn = 3
@@ -54,7 +54,7 @@ func manualScripts(t *testing.T, page, heading string) (scripts []string) {
 // productionColumn returns the code spans in one column of a section's table, from top to bottom.
 func productionColumn(t *testing.T, heading string, column int) (spans []string) {
 	t.Helper()
-	_, rows, _ := strings.Cut(manualSection(t, "production.md", heading), "| --- |\n")
+	_, rows, _ := strings.Cut(manualSection(t, "deploy.md", heading), "| --- |\n")
 	for row := range strings.Lines(rows) {
 		if !strings.HasPrefix(row, "|") {
 			break
@@ -65,7 +65,7 @@ func productionColumn(t *testing.T, heading string, column int) (spans []string)
 	}
 
 	if len(spans) == 0 {
-		t.Fatalf("the section %q of production.md has no table", heading)
+		t.Fatalf("the section %q of deploy.md has no table", heading)
 	}
 	return spans
 }
@@ -96,14 +96,14 @@ func (s productionServers) localize(script string) string {
 	return strings.NewReplacer(pairs...).Replace(script)
 }
 
-// startServer runs the command of deploy.md, with the flags that production.md adds to it.
+// startServer runs the command of deploy.md, with the flags that the table below it adds.
 func (s productionServers) startServer(node int) *backgroundCommand {
 	s.t.Helper()
 	name := fmt.Sprint("n", node+1)
 	command := s.localize(manualScripts(s.t, "deploy.md", "Bootstrap a cluster")[1])
 	command = strings.Replace(command, "/var/lib/henge", name, 1)
 
-	for _, flag := range productionColumn(s.t, "Start the cluster", serverColumn) {
+	for _, flag := range productionColumn(s.t, "Bootstrap a cluster", serverColumn) {
 		switch {
 		case flag == "--zone":
 			command += " --zone rack-" + name
@@ -131,8 +131,8 @@ func (s productionServers) awaitProbe(node int, path string) {
 	s.awaitSuccess(s.localize("curl --cacert <(henge ca --secret-file /etc/henge/secret) https://" + s.ports.address(node, cluster.HTTP) + path))
 }
 
-// A reader who follows production.md and the sections that it lists gets a cluster that is closed to strangers, creates
-// no bucket by accident, is backed up, and keeps its data through a rolling restart.
+// A reader who follows deploy.md gets a cluster that is closed to strangers, creates no bucket by accident, is backed
+// up, and keeps its data through a rolling restart.
 func TestManual_ProductionServers(t *testing.T) {
 	t.Parallel()
 	s := productionServers{bashShell: newBashShell(t), ports: productionPorts(freePorts(t, 3))}
@@ -153,16 +153,17 @@ func TestManual_ProductionServers(t *testing.T) {
 	admin := s.localize(strings.Join(regexp.MustCompile(`(?m)^export .*\n`).FindAllString(connect[0], -1), ""))
 
 	// The service's token writes to its bucket, and a misspelt name is an error.
-	s.run(exit.OK, admin+s.localize(manualScripts(t, "production.md", "Create buckets and tokens")[0]))
-	s.awaitSuccess(s.localize(connect[1])) // another node may not know the token yet
-	misspelt := s.tryRun(s.localize(strings.Replace(connect[1], "shop-orders", "shop-ordres", 1)))
+	service := manualScripts(t, "deploy.md", "Create buckets and tokens")
+	s.run(exit.OK, admin+s.localize(service[0]))
+	s.awaitSuccess(s.localize(service[1])) // another node may not know the token yet
+	misspelt := s.tryRun(s.localize(strings.Replace(service[1], "shop-orders", "shop-ordres", 1)))
 	wantContains(t, "a put to a misspelt bucket", misspelt.out, "no_bucket")
 
 	s.awaitSuccess(admin + checkAutoManage)
 	wantContains(t, "status", s.run(exit.OK, admin+"henge status -o json").out, "rack-n1", "rack-n2", "rack-n3")
 
 	// The scheduled backup runs until the test ends.
-	s.start("bash -ec '" + admin + "exec " + s.localize(manualScripts(t, "production.md", "Back up and monitor")[0]) + "'")
+	s.start("bash -ec '" + admin + "exec " + s.localize(manualScripts(t, "deploy.md", "Back up and monitor")[0]) + "'")
 	s.awaitSuccess(s.localize("henge backup verify /backups/shop --bucket shop-orders --newest 1h"))
 
 	for node, server := range servers {
@@ -182,13 +183,13 @@ func TestManual_ProductionServers(t *testing.T) {
 	}
 }
 
-// productionOptions returns the options that production.md names for an embedded node.
+// productionOptions returns the options that deploy.md names for an embedded node.
 func productionOptions(t *testing.T, ports productionPorts, node int, secretFile string) henge.Options {
 	t.Helper()
 	name := fmt.Sprint("n", node+1)
 	o := henge.Options{Name: name, RPC: ports.address(node, cluster.RPC), Gossip: ports.address(node, cluster.Gossip)}
 
-	for _, option := range productionColumn(t, "Start the cluster", embeddedColumn) {
+	for _, option := range productionColumn(t, "Bootstrap a cluster", embeddedColumn) {
 		switch option {
 		case "SecretFile":
 			o.SecretFile = secretFile
@@ -203,13 +204,13 @@ func productionOptions(t *testing.T, ports productionPorts, node int, secretFile
 		case "HTTP":
 			o.HTTP = ports.address(node, cluster.HTTP)
 		default:
-			t.Fatalf("production.md names the option %s, which this test does not set", option)
+			t.Fatalf("deploy.md names the option %s, which this test does not set", option)
 		}
 	}
 	return o
 }
 
-// The options and calls of production.md give embedded nodes the same cluster as TestManual_ProductionServers gets.
+// The options and calls of deploy.md give embedded nodes the same cluster as TestManual_ProductionServers gets.
 func TestManual_ProductionEmbedded(t *testing.T) {
 	t.Parallel()
 	s, ports := newBashShell(t), productionPorts(freePorts(t, 3))
@@ -267,7 +268,7 @@ func TestManual_ProductionEmbedded(t *testing.T) {
 		case "CheckJoined":
 			awaitJoined(open(0))
 		default:
-			t.Fatalf("production.md names the call %s, which this test does not make", call)
+			t.Fatalf("deploy.md names the call %s, which this test does not make", call)
 		}
 	}
 

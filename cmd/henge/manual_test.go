@@ -39,9 +39,14 @@ func TestManual_CommandsRun(t *testing.T) {
 	}
 	prelude := "set -eo pipefail\nexport PATH=" + dir + ":$PATH HENGE_URL=" + s.url + "\nK=" + s.url + "/v1/buckets/carts/keys\n" +
 		"curl() { command curl -sS --fail-with-body \"$@\"; }\nhenge put alice 'two apples' -b carts\nhenge put prod '{}' -b state\n"
-	for _, name := range []string{"documents", "changes", "buckets", "http", "import-export", "backup", "operations", "tokens"} {
+	for _, name := range []string{"documents", "changes", "buckets", "http", "import-export", "backup", "operations", "security"} {
+		page := readManualPage(t, name+".md")
+		if name == "security" { // rotation_test.go runs the page's other commands, which need a secret
+			page = manualSection(t, name+".md", "Tokens")
+		}
+
 		var lines strings.Builder
-		for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readManualPage(t, name+".md"), -1) {
+		for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(page, -1) {
 			lines.WriteString(skippedLines.ReplaceAllString(block[1], ""))
 		}
 		script := strings.NewReplacer("http://127.0.0.1:7420", s.url, "/backups/", dir+"/backups/").Replace(lines.String())

@@ -40,12 +40,12 @@ func loadSecretRotation(t *testing.T, secretFile string) secretRotation {
 	return secretRotation{blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]}
 }
 
-// tokenCommandOf returns the line of the manual's page on tokens that contains the given words.
+// tokenCommandOf returns the line of the manual's page on security that contains the given words.
 func tokenCommandOf(t *testing.T, words string) string {
 	t.Helper()
-	line := regexp.MustCompile(`(?m)^.*henge token ` + words + ` .*$`).FindString(readManualPage(t, "tokens.md"))
+	line := regexp.MustCompile(`(?m)^.*henge token ` + words + ` .*$`).FindString(readManualPage(t, "security.md"))
 	if line == "" {
-		t.Fatalf("tokens.md has no command with %q", words)
+		t.Fatalf("security.md has no command with %q", words)
 	}
 	return line
 }

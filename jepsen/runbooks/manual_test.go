@@ -21,7 +21,7 @@ var snippets = map[string]struct{ page, pattern string }{
 	"bootstrap":       {"deploy", `^henge serve .*--expect 3`},
 	"rescue":          {"deploy", `(?s)^henge serve .*--init`},
 	"connect":         {"deploy", `export HENGE_URL=https://10\.`},
-	"create token":    {"production", `token create shop`},
+	"create token":    {"deploy", `token create shop`},
 	"nginx":           {"deploy", `upstream henge`},
 	"reload nginx":    {"security", `nginx -s reload`},
 	"start new node":  {"membership", `^henge serve .*--data /var/lib/henge`},
