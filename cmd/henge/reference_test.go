@@ -127,7 +127,7 @@ func writeCommandsPage(t *testing.T, md *markdown) {
 	t.Helper()
 	root := (&app{format: output.Human}).rootCommand()
 	md.addBlocks("# Commands", "This page has the same text as `henge COMMAND --help`. Flags can also be set through "+
-		"[environment variables or a file](../deploy.md#flags-environment-variables-and-files). See also the [exit codes](errors.md#exit-codes).")
+		"[environment variables or a file](../deploy.md#configuration). See also the [exit codes](errors.md#exit-codes).")
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
 	md.startTable("Command", "Purpose")
 	for _, c := range commands {
@@ -189,7 +189,7 @@ func writeConfigurationPage(t *testing.T, md *markdown) {
 	md.addBlocks("## Other environment variables")
 	md.startTable("Variable", "Effect")
 	md.addRow("`HENGE_CONFIG`", "Path of the configuration file, like `--config`.")
-	md.addRow("`HENGE_TOKEN`", "The [token](../tokens.md) that client commands send.")
+	md.addRow("`HENGE_TOKEN`", "The [token](../security.md#tokens) that client commands send.")
 	md.addRow("`GOMAXPROCS`", "Overrides the CPU limit that `--local-gossip` sets.")
 	md.addRow("`GOGC`", "Replaces the node's own garbage collector tuning.")
 	md.addRow("`NOTIFY_SOCKET`", "Set by systemd. The node reports its readiness there.")
