@@ -94,7 +94,14 @@ try it, run "henge dev", which starts a local cluster.
 Every flag can also be set with an environment variable (HENGE_LOG_LEVEL for --log-level) or
 in the YAML file named by --config (log-level: debug). The command line takes precedence
 over the environment, and the environment over the file. A command that lists, deletes, saves or
-restores data prints a note if the environment or the file changes which data that is.`,
+restores data prints a note if the environment or the file changes which data that is.
+
+A command rejects a file with keys that it does not know, so client commands cannot use a node's
+file. An empty variable counts as unset. An empty flag causes a warning, or an error if it selects
+what a command overwrites or deletes. NO_COLOR turns off colored output.
+
+If no URL, CA, secret or token is set, client commands other than bench connect to the node that
+/etc/henge/henge.yaml describes, with its secret.`,
 		SilenceErrors: true, SilenceUsage: true,
 		Args: unknownSubcommand, PersistentPreRunE: a.loadConfig,
 	}
