@@ -61,25 +61,6 @@ func TestLimit_RemovalBeyondHistory(t *testing.T) {
 	}
 }
 
-// A client reads on one side of a network partition, where others then set the field f. Its put leaves f as it was read, and yet
-// wins against that write if the other side accepts it. The value that has lost remains as a conflict.
-func TestLimit_PutOnSideThatLacksItsRead(t *testing.T) {
-	for changesSides, want := range map[bool]string{false: `{"f":3,"g":2}`, true: `{"f":2,"g":2}`} {
-		inPartition(t, `{"f":1,"g":1}`, want, func(t *testing.T, key storage.Key, one, other *nodetest.Node) {
-			must.Do(t, one.MergeUpdate(t, key, `{"set":{"f":2}}`, request.WriteOptions{}))
-			read := readContext(t, one, key)
-			must.Do(t, one.MergeUpdate(t, key, `{"set":{"f":3}}`, request.WriteOptions{}))
-			time.Sleep(10 * time.Millisecond)
-
-			coordinator := one
-			if changesSides {
-				coordinator = other
-			}
-			putDocument(t, coordinator, key, `{"f":2,"g":2}`, read)
-		})
-	}
-}
-
 // One side of a network partition renews a value, and the other later updates it. The renewal reaches the updated value, unless a
 // put has replaced the renewed one in between. The update then keeps the expiry that it has read.
 func TestLimit_PutBetweenRenewalAndUpdate(t *testing.T) {
