@@ -250,19 +250,6 @@ func (m *model) put(v view, doc object) view {
 	return v
 }
 
-// replace is a put without a context, which also ends the conflicts of the fields that it leaves unchanged.
-func (m *model) replace(current view, doc object) {
-	m.put(current, doc)
-
-	shown := map[string]*entry{}
-	for _, e := range m.entries {
-		if e.kind == assigned && !m.isHiddenNull(e) {
-			shown[e.path] = e
-		}
-	}
-	m.discard(func(e *entry) bool { return e.kind == assigned && e != shown[e.path] })
-}
-
 // splitArray returns the part of a changed array that a put writes as a whole, and the entries of the added elements that
 // it keeps because they have a TTL.
 func (m *model) splitArray(v view, path string, array []any) (whole []any, kept []*entry) {

@@ -209,7 +209,7 @@ func (s *session) write(ctx context.Context, b kv.ExtendedBucket, c call) (w res
 		w.put = applyEdits(s.clients[c.client].doc, c.edits)
 		s.logf("       sends %s", encode(w.put))
 		w.receipt, w.err = b.Put(ctx, s.key, []byte(encode(w.put)), options)
-		m.replace(current, w.put)
+		m.put(current, w.put)
 		m.applyPutTTL(current, c.ttl)
 		m.record(event{kind: wrote})
 
