@@ -94,6 +94,9 @@ func (c *cluster) run(histories []history) []*session {
 }
 
 func (c *cluster) checkAfterPause(s *session, p pause) {
+	if len(p.restarts) > 0 {
+		s.model.lastRestart = time.Now()
+	}
 	_, s.difference = s.get(c.t.Context(), c.bucket(s.history, 0))
 	if len(s.trace) > 0 {
 		s.logf("%v\n       %s", p, s.describeStored())

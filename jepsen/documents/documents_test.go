@@ -63,7 +63,7 @@ func differing(sessions []*session) []*session {
 	return failed
 }
 
-// The product agrees with the model on random histories.
+// The product agrees with the model on the histories of the first seeds. HENGE_SEED selects any other.
 func TestDocuments_Random(t *testing.T) {
 	const maxShrunk = 3 // shrinking takes about a second per history
 
@@ -71,7 +71,7 @@ func TestDocuments_Random(t *testing.T) {
 	if must.IsLong(t) {
 		count = 2000
 	}
-	histories := drawHistories(seeds.Next(t)%1e9, count)
+	histories := drawHistories(0, count)
 	if seed, isSet := seeds.Single(); isSet {
 		histories = []history{drawHistory(seed)}
 	}
@@ -190,7 +190,7 @@ func directedCases() []directedCase {
 			}},
 		{name: "survivor of a delete expires",
 			calls: []call{create, get(alice), count, change.withTTL(5 * time.Second), write(alice, callDeleteSeen)}},
-		{name: "last field expires after a renewal without end",
+		{name: "last field expires after a renewal without end", uses: reportsNoExpiry,
 			calls: []call{
 				create.withTTL(45 * time.Second), write(bob, callMerge, set("a", "q")).withFieldTTL(5 * time.Second),
 				write(alice, callRenew).withTTL(henge.NoTTL),

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/internal/testutil/must"
 )
@@ -27,8 +28,11 @@ var (
 	createdAnew = &exception{"a put creates an expired document anew",
 		"If the whole document has expired, and was otherwise as you read it, the put creates it anew."}
 	removedElementStaysAway = &exception{"a removed element stays away",
-		"one that was removed with `remove` stays away, unless somebody had put or set the array since your read. " +
-			"So does an added element that somebody has removed in any other way."}
+		"one that was removed with `remove` stays away. So does an added element that somebody has removed in any other way."}
+	removedElementReturns = &exception{"a removed element returns",
+		"If somebody has also put or set the array since your read, a removed element can return with your put."}
+	afterRestart = &exception{"412 for an expired document after a restart",
+		"An expired document is also not created anew while one of its primaries is down or has just returned"}
 	emptyValueStays = &exception{"an empty object or array stays",
 		"An empty object or array that was written as such remains, even if updates fill and empty it again."}
 	elementKeepsTTL = &exception{"a put keeps the TTL of an added element",
@@ -39,12 +43,15 @@ var (
 			"A put without a TTL does so only if all the fields that it has read had their own."}
 	incrementEndsTTL = &exception{"an increment ends its counter's TTL",
 		"In such a bucket, an increment that renews the document also ends the counter's own TTL."}
+	reportsNoExpiry = &exception{"a read reports no expiry, although all fields expire",
+		"They report none if a field has a TTL of its own that no put or renewal replaces."}
 	halvedLife = &exception{"bad_update for a short TTL",
 		"the update gets `bad_update` if that would more than halve the document's remaining life."}
 
 	exceptions = []*exception{
 		unchangedPut, manyChanges, forgottenIncrements, forgottenElements, forgottenDocument, createdAnew,
-		removedElementStaysAway, emptyValueStays, elementKeepsTTL, putReplacesFieldTTL, incrementEndsTTL, halvedLife,
+		afterRestart, removedElementStaysAway, removedElementReturns, emptyValueStays, elementKeepsTTL, putReplacesFieldTTL,
+		incrementEndsTTL, reportsNoExpiry, halvedLife,
 	}
 )
 
@@ -62,6 +69,7 @@ func TestExceptions_AreInManual(t *testing.T) {
 const (
 	maxHistory    = 128
 	maxIncrements = 256
+	recentRestart = time.Minute + tick // since the end of its pause
 )
 
 type eventKind int
@@ -112,6 +120,13 @@ func (m *model) hasExpiredUnchanged(v view) bool {
 	return false
 }
 
+// isCreatedAnew reports whether a put writes all its fields. That is open if others have written the key since the client's
+// document has expired, and have left nothing.
+func (m *model) isCreatedAnew(v view, doc object) bool {
+	hasExpired := slices.ContainsFunc(m.events[v.knownAt:], func(e event) bool { return e.kind == documentExpired && matches(v.doc, e.doc) })
+	return m.hasExpiredUnchanged(v) || hasExpired && !m.exists() && matches(m.afterPut, doc)
+}
+
 // putRejection returns the exception that allows 412 for a put with a context, or nil. The rejection is required if the put
 // may be an undo, which would otherwise be acknowledged and ignored.
 func (m *model) putRejection(v view, doc object) (allowed *exception, isRequired bool) {
@@ -131,6 +146,9 @@ func (m *model) putRejection(v view, doc object) (allowed *exception, isRequired
 	isGone := !m.exists() && v.doc != nil
 	if isGone && (slices.ContainsFunc(m.events, event.isExpiry) && !hasOnlyExpired || wasDeleted && !isRemembered) {
 		return forgottenDocument, false
+	}
+	if isGone && hasOnlyExpired && m.now.Sub(m.lastRestart) < recentRestart {
+		return afterRestart, false
 	}
 	if countChanges(v.doc, doc) > 32 && max(countChanges(v.doc, m.document()), m.lastID-v.readThrough) > 64 {
 		return manyChanges, false

@@ -2,6 +2,7 @@ package documents
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -50,7 +51,13 @@ func (m *model) expiry() time.Time {
 	if !m.expires.IsZero() {
 		return m.expires
 	}
-	return m.lastFieldExpiry()
+
+	last := m.lastFieldExpiry()
+	if !last.IsZero() && slices.ContainsFunc(m.entries, func(e *entry) bool { return !e.isReplaceable }) {
+		m.used[reportsNoExpiry]++
+		return time.Time{}
+	}
+	return last
 }
 
 // lastFieldExpiry returns the latest of the fields' own expiries, or zero if a field has none.

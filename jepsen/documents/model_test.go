@@ -31,6 +31,19 @@ type entry struct {
 
 func (e *entry) isEmptyObject() bool { return isEqual(e.value, object{}) }
 
+// isFilledIn reports whether e is an empty object, in whose place doc has one with fields.
+func (e *entry) isFilledIn(doc object) bool {
+	if !e.isEmptyObject() {
+		return false
+	}
+	for path := range leaves("", doc) {
+		if isBelow(path, e.path) {
+			return true
+		}
+	}
+	return false
+}
+
 // removal records that an element has left an array.
 type removal struct {
 	id      int
@@ -49,9 +62,11 @@ type model struct {
 	expires time.Time // zero unless the document expires as a whole
 	lastID  int
 
-	// The rest is the past, on which only exceptions depend.
-	removals []removal
-	events   []event
+	// Only exceptions depend on the rest.
+	removals    []removal
+	events      []event
+	lastRestart time.Time
+	afterPut    object // the product's document after a put with a context, for the cases that the manual leaves open
 }
 
 // view is what a client knows: the document that it has read or last put, and the entries that this includes.
@@ -225,9 +240,16 @@ func (m *model) put(v view, doc object) view {
 	for _, path := range changed {
 		var kept []*entry
 		if array, isArray := values[path].([]any); isArray {
-			values[path], kept = m.splitArray(v, path, array)
+			var whole []any
+			whole, kept = m.splitArray(v, path, array)
+			values[path] = whole
+			if len(whole) == 0 && len(kept) > 0 {
+				delete(values, path)
+			}
 		}
-		m.discard(func(e *entry) bool { return overlaps(e.path, path) && v.hasSeen(e.id) && !slices.Contains(kept, e) })
+		m.discard(func(e *entry) bool {
+			return overlaps(e.path, path) && v.hasSeen(e.id) && !slices.Contains(kept, e) && !e.isFilledIn(doc)
+		})
 	}
 
 	for _, path := range changed {
@@ -236,10 +258,11 @@ func (m *model) put(v view, doc object) view {
 		}
 	}
 
-	// An empty document that the client has seen is needed no longer if there are fields.
-	if len(doc) > 0 && len(m.document()) > 0 {
-		m.discard(func(e *entry) bool { return e.path == "" && v.hasSeen(e.id) })
-	}
+	// An empty object that the client has seen is needed no longer if there are fields.
+	m.discard(func(e *entry) bool {
+		isInChanged := e.path == "" || slices.ContainsFunc(changed, func(path string) bool { return isBelow(path, e.path) })
+		return isInChanged && v.hasSeen(e.id) && e.isFilledIn(doc) && len(m.objectAt(e.path)) > 0
+	})
 
 	v.doc = doc
 	v.hasPermanent = true
@@ -254,10 +277,16 @@ func (m *model) put(v view, doc object) view {
 // it keeps because they have a TTL.
 func (m *model) splitArray(v view, path string, array []any) (whole []any, kept []*entry) {
 	known, _ := leaves("", v.doc)[path].([]any)
+	shown, _ := leaves("", m.afterPut)[path].([]any)
+	wasSetByOther := slices.ContainsFunc(m.entriesAt(path), func(e *entry) bool { return e.kind == assigned && !v.hasSeen(e.id) })
 	for _, r := range m.removals {
 		isUnseen := r.path == path && !v.hasSeen(r.id) && v.hasSeen(r.entryID)
 		isLeftAlone := slices.Contains(known, r.value) && slices.Contains(array, r.value)
-		if isUnseen && isLeftAlone && !slices.Contains(m.elementsAt(path), r.value) {
+		switch {
+		case !isUnseen || !isLeftAlone || slices.Contains(m.elementsAt(path), r.value):
+		case wasSetByOther && slices.Contains(shown, r.value):
+			m.used[removedElementReturns]++
+		default:
 			m.used[removedElementStaysAway]++
 			array = without(array, r.value)
 		}
@@ -305,6 +334,8 @@ func (m *model) edit(e edit) (written []*entry) {
 
 	before := m.document()
 	isReplaced := func(old *entry) bool { return old.path == e.path || isBelow(old.path, e.path) }
+	shown, _ := m.field(e.path)
+	isShownNull := func(old *entry) bool { return old.path == e.path && old.value == nil && shown == nil }
 	switch e.op {
 	case opSet:
 		m.discard(isReplaced)
@@ -316,11 +347,11 @@ func (m *model) edit(e edit) (written []*entry) {
 		m.discard(isReplaced)
 
 	case opInc:
-		m.discard(func(old *entry) bool { return old.path == e.path && old.value == nil })
+		m.discard(isShownNull)
 		written = append(written, m.store(increment, e.path, e.value))
 
 	case opAdd:
-		m.discard(func(old *entry) bool { return old.path == e.path && (old.value == nil || isEqual(old.value, e.value)) })
+		m.discard(func(old *entry) bool { return isShownNull(old) || old.path == e.path && isEqual(old.value, e.value) })
 		written = append(written, m.store(element, e.path, e.value))
 
 	case opRemove:

@@ -128,22 +128,35 @@ func describeExpiry(expires time.Time) string {
 	return fmt.Sprintf("in %v", time.Until(expires).Round(100*time.Millisecond))
 }
 
+// read returns the product's document, which is nil if there is none.
+func (s *session) read(ctx context.Context, b kv.ExtendedBucket) (doc object, _ henge.Value, _ *difference) {
+	value, err := b.Get(ctx, s.key, henge.ReadOptions{})
+	if errors.Is(err, henge.ErrNotFound) {
+		return nil, value, nil
+	}
+	if err != nil {
+		return nil, value, differ(inError, "get: %v", err)
+	}
+
+	data, _ := value.Bytes()
+	if err := json.Unmarshal(data, &doc); err != nil {
+		return nil, value, differ(inDocument, "get returns %d siblings with %q: %v", len(value.Siblings), data, err)
+	}
+	return doc, value, nil
+}
+
 // get reads the document, and compares it and its expiry with the model.
 func (s *session) get(ctx context.Context, b kv.ExtendedBucket) (henge.Context, *difference) {
 	s.model.advance(time.Now())
-	value, err := b.Get(ctx, s.key, henge.ReadOptions{})
-	if err != nil && !errors.Is(err, henge.ErrNotFound) {
-		return "", differ(inError, "get: %v", err)
+	doc, value, d := s.read(ctx, b)
+	if d != nil {
+		return "", d
 	}
 
-	s.stored = nil
+	s.stored = doc
 	s.storedETag = value.ETag
 	var expires time.Time
-	if err == nil {
-		data, _ := value.Bytes()
-		if err := json.Unmarshal(data, &s.stored); err != nil {
-			return "", differ(inDocument, "get returns %d siblings with %q: %v", len(value.Siblings), data, err)
-		}
+	if doc != nil {
 		expires = value.Siblings[0].Expires
 	}
 
@@ -265,7 +278,11 @@ func (s *session) putWithContext(ctx context.Context, b kv.ExtendedBucket, c cal
 		return w, w.expect(nil)
 	}
 
-	if m.hasExpiredUnchanged(v) {
+	m.afterPut, _, d = s.read(ctx, b)
+	if d != nil {
+		return w, d
+	}
+	if m.isCreatedAnew(v, w.put) {
 		m.used[createdAnew]++
 		v = m.read(nil)
 	}

@@ -39,6 +39,11 @@ func (p Put) Receipt(o *causal.Object, live []causal.Sibling) (next causal.Seen,
 		next.Context = next.Context.AfterPut(o, p.Op)
 	}
 
+	// After a read that found nothing, the client knows only what it has put, so GC cannot have passed that yet.
+	if record, isFound := o.Find(p.Op); isFound && p.followsMiss() {
+		next.Context = next.Context.Join(causal.NewContext(record.Stamp)).WithOwnPutsOf(next.Context)
+	}
+
 	// A client that knows the whole document gets the context of a read, which ends the list of its puts.
 	expiry := p.Expiry
 	if isExact && (next.Context.IsIncomplete() || p.hasSameEntries(o, live, next.Context)) {
@@ -48,6 +53,10 @@ func (p Put) Receipt(o *causal.Object, live []causal.Sibling) (next causal.Seen,
 
 	next.Description = &causal.Description{Fields: causal.NewFingerprint(fields), Expiry: expiry}
 	return next, isExact
+}
+
+func (p Put) followsMiss() bool {
+	return p.Seen != nil && p.Seen.Description != nil && p.Seen.Description.Fields.Len() == 0
 }
 
 // hasSameEntries reports whether the client's context covers all live entries, and o lacks none that the client knows. Below

@@ -15,7 +15,7 @@ import (
 // editLog has the changes of a write that a comparison of the objects before and after it does not show.
 type editLog struct {
 	continued []causal.Dot           // the counters that an increment has continued under a new dot
-	elements  []causal.ReplacedEntry // the elements that were removed from registers
+	elements  []causal.ReplacedEntry // the elements that were removed from registers, or whose removal a put confirms
 	cut       []entry                // of the counters that outlast a reset, the parts that it has cancelled
 	removals  map[path]bool          // the subtrees whose entries are removed finally; see causal.ReplacedEntry.IsFinal
 	context   causal.ContextTag      // set if the history must record the write's context; see ErrNoChange
@@ -126,9 +126,8 @@ func recordReplaced(before, next *causal.Object, write *causal.Write, log *editL
 		}
 	}
 
-	r := recorder{log: log, now: now}
+	r := recorder{log: log, records: log.elements, now: now}
 	if !gone.root.isEmpty() {
-		r.records = log.elements
 		r.lifetimes = before.Lifetimes()
 		r.noteDerived(next)
 		gone.root.forEachNode(r.recordNode)

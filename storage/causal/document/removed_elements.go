@@ -25,6 +25,26 @@ func (n *node) withoutRemovedElements(array []byte, records []causal.ReplacedEnt
 	}))
 }
 
+// confirmRemovals records that a put has removed the elements which others had removed already, and which its array lacks too.
+// The context of its receipt then covers a removal of each, so that its client's next put can add them again.
+func (w *Writer) confirmRemovals(at path, array []byte, records []causal.ReplacedEntry) {
+	pathHash := at.hash()
+	isCandidate := func(r causal.ReplacedEntry) bool { return r.Path == pathHash && r.IsElement() }
+	if !slices.ContainsFunc(records, isCandidate) {
+		return
+	}
+
+	isWritten := make(map[uint32]bool)
+	for _, element := range splitArray(array) {
+		isWritten[hashValue(at, element)] = true
+	}
+	for _, r := range records {
+		if isCandidate(r) && !isWritten[r.Hash] {
+			w.log.elements = append(w.log.elements, causal.ReplacedEntry{Kind: r.Kind, Entry: r.Entry, Written: r.Written, Path: r.Path, Hash: r.Hash})
+		}
+	}
+}
+
 func isRemovedElement(records []causal.ReplacedEntry, at path, element []byte) bool {
 	hash := hashValue(at, element)
 	return slices.ContainsFunc(records, func(r causal.ReplacedEntry) bool { return r.Hash == hash && r.IsElement() })
