@@ -175,7 +175,7 @@ func logObject(log *slog.Logger, o *causal.Object) {
 	withVersion := func(op causal.Operation) *slog.Logger {
 		return log.With("dot", fmt.Sprintf("%x", op.Dot), "op", fmt.Sprintf("%x", op.Op), "stamp", op.Stamp.Time())
 	}
-	log.Info("object", "context", fmt.Sprintf("%x", o.Context), "epoch", o.Epoch, "register", o.Register)
+	log.Info("object", "context", fmt.Sprintf("%x %x", o.Context.Dots(), o.Context.Stamp()), "epoch", o.Epoch, "register", o.Register)
 	for _, s := range o.Siblings {
 		version := causal.Operation{Stamp: s.Stamp, Dot: s.Dot, Op: s.Op}
 		withVersion(version).Info("sibling", "tombstone", s.Tombstone, "expiry", s.Expiry, "is_copy", s.CopyOf != 0, "value", fmt.Sprintf("%.40s", s.Value))

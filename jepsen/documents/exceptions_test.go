@@ -121,9 +121,13 @@ func (m *model) hasExpiredUnchanged(v view) bool {
 }
 
 // isCreatedAnew reports whether a put writes all its fields. That is open if others have written the key since the client's
-// document has expired, and have left nothing.
+// document has expired, and have left nothing, or if some fields have expired before the document.
 func (m *model) isCreatedAnew(v view, doc object) bool {
-	hasExpired := slices.ContainsFunc(m.events[v.knownAt:], func(e event) bool { return e.kind == documentExpired && matches(v.doc, e.doc) })
+	since := m.events[v.knownAt:]
+	firstWrite := slices.IndexFunc(since, func(e event) bool { return !e.isExpiry() })
+	hasExpired := slices.ContainsFunc(since, func(e event) bool {
+		return e.kind == documentExpired && (firstWrite < 0 || matches(v.doc, e.doc))
+	})
 	return m.hasExpiredUnchanged(v) || hasExpired && !m.exists() && matches(m.afterPut, doc)
 }
 

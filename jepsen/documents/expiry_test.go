@@ -88,12 +88,24 @@ func (m *model) expiryAfter(ttl time.Duration) time.Time {
 	return m.now.Add(ttl)
 }
 
-// applyPutTTL makes the TTL of a put the document's.
-func (m *model) applyPutTTL(v view, ttl time.Duration) {
+// fieldTTLs is what a put does with the TTLs that it can replace.
+type fieldTTLs int
+
+const (
+	keepFieldTTLs fieldTTLs = iota
+	replaceFieldTTLs
+)
+
+// putWithTTL is put, and makes the TTL the document's.
+func (m *model) putWithTTL(v view, doc object, ttl time.Duration) view {
 	m.expires = m.expiryAfter(ttl)
-	if !m.expires.IsZero() || !v.hasPermanent {
-		m.replaceFieldTTLs(v)
+	if m.expires.IsZero() && v.hasPermanent {
+		return m.put(v, doc, keepFieldTTLs)
 	}
+
+	next := m.put(v, doc, replaceFieldTTLs)
+	m.replaceFieldTTLs(v)
+	return next
 }
 
 // renew is an empty patch. Without a TTL, it is an update that keeps the document's expiry.
@@ -118,12 +130,12 @@ func (m *model) update(v view, doc object) {
 	read := m.expiry()
 	if !m.exists() || !m.expires.IsZero() {
 		m.expires = later(m.expires, m.expiryAfter(0))
-		m.put(v, doc)
+		m.put(v, doc, replaceFieldTTLs)
 		m.replaceFieldTTLs(v)
 		return
 	}
 
-	m.put(v, doc)
+	m.put(v, doc, keepFieldTTLs)
 	for _, e := range m.entries {
 		if !v.hasSeen(e.id) {
 			m.setFieldExpiry(e, read)

@@ -231,7 +231,7 @@ func (m *model) elementsAt(path string) []any {
 
 // put writes the fields in which doc differs from the client's view, and leaves all others as they are now. It returns the
 // view of a client that follows the receipt.
-func (m *model) put(v view, doc object) view {
+func (m *model) put(v view, doc object, fields fieldTTLs) view {
 	before := m.lastID
 	changed := changedPaths(v.doc, doc)
 	values := leaves("", doc)
@@ -241,7 +241,7 @@ func (m *model) put(v view, doc object) view {
 		var kept []*entry
 		if array, isArray := values[path].([]any); isArray {
 			var whole []any
-			whole, kept = m.splitArray(v, path, array)
+			whole, kept = m.splitArray(v, path, array, fields)
 			values[path] = whole
 			if len(whole) == 0 && len(kept) > 0 {
 				delete(values, path)
@@ -275,7 +275,7 @@ func (m *model) put(v view, doc object) view {
 
 // splitArray returns the part of a changed array that a put writes as a whole, and the entries of the added elements that
 // it keeps because they have a TTL.
-func (m *model) splitArray(v view, path string, array []any) (whole []any, kept []*entry) {
+func (m *model) splitArray(v view, path string, array []any, fields fieldTTLs) (whole []any, kept []*entry) {
 	known, _ := leaves("", v.doc)[path].([]any)
 	shown, _ := leaves("", m.afterPut)[path].([]any)
 	wasSetByOther := slices.ContainsFunc(m.entriesAt(path), func(e *entry) bool { return e.kind == assigned && !v.hasSeen(e.id) })
@@ -298,7 +298,8 @@ func (m *model) splitArray(v view, path string, array []any) (whole []any, kept 
 		stored = elements
 	}
 	for _, e := range m.entriesAt(path) {
-		willExpire := e.kind == element && !e.expires.IsZero() && !slices.Contains(stored, e.value)
+		keepsTTL := !e.expires.IsZero() && (fields == keepFieldTTLs || !e.isReplaceable)
+		willExpire := e.kind == element && keepsTTL && !slices.Contains(stored, e.value)
 		if willExpire && v.hasSeen(e.id) && slices.Contains(array, e.value) {
 			m.used[elementKeepsTTL]++
 			array = without(array, e.value)

@@ -222,8 +222,7 @@ func (s *session) write(ctx context.Context, b kv.ExtendedBucket, c call) (w res
 		w.put = applyEdits(s.clients[c.client].doc, c.edits)
 		s.logf("       sends %s", encode(w.put))
 		w.receipt, w.err = b.Put(ctx, s.key, []byte(encode(w.put)), options)
-		m.put(current, w.put)
-		m.applyPutTTL(current, c.ttl)
+		m.putWithTTL(current, w.put, c.ttl)
 		m.record(event{kind: wrote})
 
 	case callUpdate:
@@ -286,8 +285,7 @@ func (s *session) putWithContext(ctx context.Context, b kv.ExtendedBucket, c cal
 		m.used[createdAnew]++
 		v = m.read(nil)
 	}
-	next := m.put(v, w.put)
-	m.applyPutTTL(v, c.ttl)
+	next := m.putWithTTL(v, w.put, c.ttl)
 
 	done := event{kind: wrote}
 	if len(changedPaths(v.doc, w.put)) > 0 {
