@@ -37,7 +37,10 @@ func startMountedNodes(t *testing.T, style mountStyle) (urls []string) {
 	for i := range size {
 		mux := http.NewServeMux()
 		mux.HandleFunc("/", func(_ http.ResponseWriter, r *http.Request) {
-			t.Errorf("the program has received %s %s", r.Method, r.RequestURI)
+			// The Go client's request for the binary transport looks like a liveness probe, and has no credential.
+			if r.RequestURI != "/livez" || r.Header.Get("Upgrade") == "" || r.Header.Get("Authorization") != "" {
+				t.Errorf("the program has received %s %s", r.Method, r.RequestURI)
+			}
 		})
 		server := httptest.NewUnstartedServer(mux)
 
