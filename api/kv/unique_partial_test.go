@@ -67,13 +67,15 @@ type releasedState struct {
 	Shared     []string             `json:"shared,omitempty"`
 }
 
-// editAsReleased changes the state as a program of release 0.14.0 does.
+// editAsReleased changes the state as a program of release 0.14.0 does. Its imports leave an absent state absent.
 func (im *importer) editAsReleased(edit func(*releasedState)) {
 	must.Get(im.node.Bucket("emails").UpdateWith(im.t.Context(), claimstate.Key, func(siblings []request.Sibling) (request.Merged, error) {
-		var state releasedState
-		if len(siblings) == 1 {
-			must.Do(im.t, json.Unmarshal(siblings[0].Data, &state))
+		if len(siblings) == 0 {
+			return request.Merged{}, request.ErrUnchanged
 		}
+
+		var state releasedState
+		must.Do(im.t, json.Unmarshal(siblings[0].Data, &state))
 		edit(&state)
 
 		ttl := request.NoTTL
@@ -134,6 +136,24 @@ func TestUnique_RepairsOnlyWrittenRecords(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A delete that stalls before it releases a claim must not free the value of the record that a restore has brought back.
+func TestUnique_RepairStopsEarlierRelease(t *testing.T) {
+	withImporter(t, func(t *testing.T, accounts kv.Unique[account], im *importer) {
+		must.Do(t, accounts.Create(t.Context(), "x", accountWith("x")))
+		must.Get(accounts.Records.Delete(t.Context(), "x", henge.WriteOptions{}))(t)
+		claim := must.Get(accounts.Claims.Get(t.Context(), claimKey("x"), henge.ReadOptions{}))(t)
+
+		im.runListing("x")
+		must.Do(t, accounts.Create(t.Context(), "other", accountWith("other")))
+
+		_, err := accounts.Claims.Delete(t.Context(), claimKey("x"), henge.WriteOptions{IfMatch: claim.ETag})
+		if !errors.Is(err, henge.ErrPrecondition) {
+			t.Errorf("the stalled release returned %v", err)
+		}
+		wantTaken(t, accounts.Create(t.Context(), "rival", accountWith("x")), "x")
+	})
 }
 
 // In each case the address x has a record but no claim, and the list of written keys does not lead to it.

@@ -164,6 +164,7 @@ func (u Unique[T]) repairRecords(ctx context.Context, o request.ScanOptions) (re
 }
 
 // repairKeys is like repairRecords for the records with the given keys, which need not exist. It returns repairResult.shared.
+// It swaps even the claims that name their record, so that a release which began before the import fails.
 func (u Unique[T]) repairKeys(ctx context.Context, keys [][]byte) (shared []string, err error) {
 	repairs, ctx := errgroup.WithContext(ctx)
 	repairs.SetLimit(maxConcurrentRepairs)
@@ -195,7 +196,7 @@ func (u Unique[T]) repairKey(ctx context.Context, key string) (taken []string, e
 	if err != nil || !stored.exists {
 		return nil, err
 	}
-	return u.repairIfUnclaimed(ctx, Entry[T]{Key: key, Value: stored.record})
+	return u.repairValues(ctx, key)
 }
 
 func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) (taken []string, err error) {
