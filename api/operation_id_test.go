@@ -32,6 +32,11 @@ func TestOperationID_EitherHeader(t *testing.T) {
 			t.Errorf("a retry without an ID is blamed on %q", p.Field)
 		}
 
+		unmarkedBatch := newRequest("POST", "/v1/buckets/carts/batch", `{"delete":"alice"}`, wire.RetryAge, "500")
+		if p := decodeProblem(t, requireStatus(t, doRequest(t, h, unmarkedBatch), 400)); p.Field != wire.RetryAge {
+			t.Errorf("a retried batch without an ID is blamed on %q", p.Field)
+		}
+
 		// An invalid ID must not make a client take this node for an older one.
 		tooLong := newRequest("DELETE", alice, "", wire.Operation, strings.Repeat("x", 129))
 		if p := decodeProblem(t, requireStatus(t, doRequest(t, h, tooLong), 400)); p.Field == wire.Operation {
