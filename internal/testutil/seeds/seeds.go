@@ -39,10 +39,17 @@ func Next(t testing.TB) uint64 {
 	if seed, ok := Single(); ok {
 		return seed
 	}
-	if must.IsLong(t) {
-		return rand.Uint64()
+	if !must.IsLong(t) {
+		return 1
 	}
-	return 1
+
+	seed := rand.Uint64()
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("repeat this run with HENGE_LONG=1 HENGE_SEED=%d", seed)
+		}
+	})
+	return seed
 }
 
 // Over calls the given function with the test's regression seeds (seeds that failed in the past) and then with fresh
