@@ -99,7 +99,7 @@ func TestContext_PutOfFoldOnEmptyFallback(t *testing.T) {
 	runWithKeyOn(t, 4, withQuorumsOfOne(fieldsBucket), func(t *testing.T, c keyCluster) {
 		options := request.WriteOptions{Context: c.foldOnLeader(t, time.Hour), TTL: time.Hour}
 		c.isolate(c.fallbacks[0])
-		if _, err := c.fallbacks[0].CoordinateHere(t, c.key, `{"n":60,"x":1}`, options); !errors.Is(err, request.ErrQuorum) {
+		if _, err := c.fallbacks[0].CoordinateHere(t, c.key, `{"n":60,"x":1}`, options); !errors.Is(err, request.ErrPrecondition) {
 			t.Errorf("the put returned %v", err)
 		}
 	})

@@ -176,8 +176,12 @@ func TestReset_CoordinatorLacksIncrements(t *testing.T) {
 		c.add(t, c.leader, 10, request.WriteOptions{})
 		o := request.WriteOptions{Context: c.listContext(t, c.leader)}
 		c.add(t, c.leader, 10, request.WriteOptions{})
-		if err := c.send(t, c.second, reset.op, reset.body, o); !errors.Is(err, request.ErrQuorum) {
-			t.Fatalf("the reset returned %v", err)
+		want := request.ErrQuorum
+		if reset.op == datapath.OpPut { // it does not wait for other nodes, because most puts reset nothing
+			want = request.ErrPrecondition
+		}
+		if err := c.send(t, c.second, reset.op, reset.body, o); !errors.Is(err, want) {
+			t.Fatalf("the reset returned %v, want %v", err, want)
 		}
 
 		c.heal(c.leader)

@@ -4,7 +4,6 @@ package gc_test
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -214,7 +213,7 @@ func TestTrim_OverlongContext(t *testing.T) {
 	})
 }
 
-// A counter that rejects increments because of its size recovers by itself, and then sheds its actors too.
+// A counter whose lists of increments exceed the size limit of a document still accepts increments, and sheds its actors.
 func TestTrim_FullCounter(t *testing.T) {
 	must.SkipUnlessLong(t)
 	runWithKey(t, fieldsBucket, func(t *testing.T, c keyCluster) {
@@ -225,15 +224,16 @@ func TestTrim_FullCounter(t *testing.T) {
 			full = causal.Join(full, counterOf(t, generation, causal.Actor(actor+1), incrementsPerActor))
 		}
 		c.storeEverywhere(t, full)
-		if err := c.leader.MergeUpdate(t, c.key, `{"inc":{"n":1}}`, request.WriteOptions{}); !errors.Is(err, request.ErrDocumentFull) {
-			t.Fatalf("the increment of a full counter returned %v", err)
+		if size := full.EncodedLen(); size <= document.MaxBytes {
+			t.Fatalf("the counter has only %d bytes", size)
 		}
+		c.update(t, c.leader, `{"inc":{"n":1}}`, request.WriteOptions{})
 
 		c.SetOneSecondGrace(t)
 		time.Sleep(4 * nodetest.GCScanWait)
 		c.update(t, c.leader, `{"inc":{"n":1}}`, request.WriteOptions{W: request.All})
 		c.expectAtMost(t, 10, 2)
-		c.third.ExpectValues(t, c.key, fmt.Sprintf(`{"n":%d}`, actors*incrementsPerActor+1))
+		c.third.ExpectValues(t, c.key, fmt.Sprintf(`{"n":%d}`, actors*incrementsPerActor+2))
 	})
 }
 
